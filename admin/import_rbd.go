@@ -239,7 +239,7 @@ func (d *diffImport) undo(ctx context.Context, f *metapb.FileInfo, base *metapb.
 		_, err = callMeta(ctx, d.Client, metapb.MetaClient.Remove, &metapb.RemoveRequest{Path: d.path, Identity: f.GetIdentity()})
 		return d.Explain("remove the incomplete volume "+d.path[1:], err)
 	}
-	_, err = d.Rollback(ctx, &RollbackPlan{views.NewSnapshot(base), views.NewVolume(f)})
+	_, err = d.Rollback(ctx, &RollbackPlan{Snapshot: views.NewSnapshot(base), Volume: views.NewVolume(f)})
 	return err
 }
 

@@ -94,8 +94,12 @@ func (c *Client) DeleteLUN(ctx context.Context, p *DeleteLUNPlan) (views.Target,
 			return nil, err
 		}
 		kept := slices.ContainsFunc(before.GetLuns(), func(l *targetpb.Lun) bool { return l.GetNumber() == p.Number && l.GetKept() })
-		t, err := callTargets(ctx, c, fmt.Sprintf("delete LUN %d of %s", p.Number, iqn), targetpb.TargetsClient.RemoveLun,
-			&targetpb.RemoveLunRequest{Name: iqn, Number: p.Number, Revision: p.Revision, Force: p.Force})
+		var t *targetpb.Target
+		err = invalidating(ctx, c, lunClaims(iqn, &targetpb.Lun{Number: p.Number}), func() (err error) {
+			t, err = callTargets(ctx, c, fmt.Sprintf("delete LUN %d of %s", p.Number, iqn), targetpb.TargetsClient.RemoveLun,
+				&targetpb.RemoveLunRequest{Name: iqn, Number: p.Number, Revision: p.Revision, Force: p.Force})
+			return err
+		})
 		if err == nil && kept {
 			return c.awaitEnforced(ctx, t, DefaultTargetWait, fmt.Sprintf("LUN %d was removed", p.Number), "initiators may still write to its volume")
 		}

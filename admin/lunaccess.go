@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"pstorage/admin/views"
+	"pstorage/internal/claim"
 	"pstorage/meta/fsm"
 	"pstorage/meta/metapb"
 	"pstorage/meta/targetpb"
@@ -72,6 +73,9 @@ func (c *Client) SetLUN(ctx context.Context, target string, number uint32, o Set
 			t, err = c.awaitEnforced(ctx, t, cmp.Or(o.Wait, DefaultTargetWait), fmt.Sprintf("the access to LUN %d was saved", number),
 				"initiators may still have their earlier access")
 		}
+		if err == nil && len(r.Unblock) > 0 {
+			err = clearLUNClaims(ctx, c, iqn, number, r.Unblock)
+		}
 		for _, name := range r.Unblock {
 			if err == nil && !slices.ContainsFunc(t.GetSessions(), func(s *targetpb.Session) bool { return strings.EqualFold(s.GetInitiator(), name) }) {
 				c.notify(Warning, "initiator %s is not logged in to target %s; check its name", name, iqn)
@@ -84,6 +88,17 @@ func (c *Client) SetLUN(ctx context.Context, target string, number uint32, o Set
 		}
 		return t, err
 	})
+}
+
+// clearLUNClaims clears the stale claims of some initiators to a LUN.
+func clearLUNClaims(ctx context.Context, c *Client, target string, number uint32, initiators []string) error {
+	stale, err := findClaims(ctx, c, lunClaims(target, &targetpb.Lun{Number: number}), true)
+	if err != nil {
+		return err
+	}
+	return clearClaims(ctx, c, slices.DeleteFunc(stale, func(one *metapb.Claim) bool {
+		return !slices.ContainsFunc(initiators, func(name string) bool { return strings.EqualFold(name, claim.Initiator(one.Client)) })
+	}))
 }
 
 // warnOfBlocked names the initiators that know another disk by a LUN's number, and so will not see

@@ -135,8 +135,7 @@ func (c *Client) NBDExports(ctx context.Context) ([]views.NBDExport, error) {
 	return views.NewNBDExports(reply.GetExports()), c.Explain("list exports", err)
 }
 
-// UnblockNBDClient lets the NBD clients of an address open an export name again, after they were
-// refused because one had lost its connection to earlier data. That client must have ended.
+// UnblockNBDClient is ClearClaims for an address whose claim under an export name is stale.
 func (c *Client) UnblockNBDClient(ctx context.Context, name, client string) error {
 	if address, err := netip.ParseAddr(client); err == nil {
 		client = address.Unmap().WithZone("").String()

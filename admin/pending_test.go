@@ -154,3 +154,7 @@ func TestARollbackWaitsOnlyForAMergeThatMakesProgress(t *testing.T) {
 	wantError(t, rollBack(&metapb.Consolidation{Path: "/v", Depth: fsm.MaxParents, Blocked: "no space"}), admin.Unavailable, "cannot be merged: no space")
 	wantError(t, rollBack(), admin.Refused, "too long")
 }
+
+func (deepChain) ListClaims(context.Context, *metapb.ListClaimsRequest, ...grpc.CallOption) (*metapb.Claims, error) {
+	return &metapb.Claims{}, nil
+}

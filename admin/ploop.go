@@ -4,12 +4,15 @@ import (
 	"context"
 	"errors"
 	"io/fs"
+	"slices"
 	"time"
 
 	"github.com/google/uuid"
 
 	"pstorage/blockstore"
 	"pstorage/blockstore/files"
+	"pstorage/internal/claim"
+	"pstorage/meta/metapb"
 	"pstorage/meta/targetpb"
 	"pstorage/ploop"
 	"pstorage/ploop/descriptor"
@@ -47,18 +50,81 @@ func (c *Client) OpenPloopDisks() (*PloopDisks, error) {
 	return &PloopDisks{namespace.New(names), c, names, store}, nil
 }
 
-// CheckRollback fails if a LUN shows the current state of a disk, even on a stopped target. The
-// LUN is identified by its own volume, which a rollback leaves alone, so its initiators would write
-// stale caches to the disk. A new LUN blocks them. The caller holds the disk's lock, which keeps
-// such a LUN from opening the disk before the rollback is complete.
+// CheckRollback fails if a LUN shows the current state of a disk, and an initiator that has used it
+// is still logged in.
 func (d *PloopDisks) CheckRollback(ctx context.Context, disk string) error {
+	return d.eachLUN(ctx, disk, func(target string, l *targetpb.Lun) error {
+		user, err := d.userOf(ctx, target, l)
+		if user != "" {
+			return Errorf(Refused, "cannot roll back %s: the %w as LUN %d of target %s by initiator %s; "+
+				`log it out, or remove the LUN with "pstorage iscsi lun-del", which keeps the disk, and add it again after the rollback`,
+				disk, ploopimage.ErrBusy, l.GetNumber(), target, user)
+		}
+		return err
+	})
+}
+
+// userOf returns such an initiator, if any. One that a front end up to 0.5 has recorded counts
+// until it logs out, because it has no claim to invalidate.
+func (d *PloopDisks) userOf(ctx context.Context, target string, l *targetpb.Lun) (string, error) {
+	r, err := callTargets(ctx, d.admin, "target "+target, targetpb.TargetsClient.LoadReservations, &targetpb.LoadReservationsRequest{File: l.GetFile()})
+	if err != nil {
+		return "", err
+	}
+	if ports := r.GetKnown().GetPorts(); len(ports) > 0 {
+		return claim.Initiator(ports[0]), nil
+	}
+	claims, err := findClaims(ctx, d.admin, lunClaims(target, l), false)
+	if len(claims) == 0 {
+		return "", err
+	}
+	t, _, err := d.admin.findTarget(ctx, "target", target, true)
+	for _, s := range t.GetSessions() {
+		if slices.ContainsFunc(claims, func(c *metapb.Claim) bool { return claim.Initiator(c.Client) == s.GetInitiator() }) {
+			return s.GetInitiator(), nil
+		}
+	}
+	return "", err
+}
+
+// PrepareRollback is CheckRollback, and then invalidates the claims to the disk's LUNs and names
+// all clients with claims. A LUN is identified by its own volume, which the rollback leaves alone.
+// The caller holds the disk's lock, which keeps front ends from opening it before the rollback is
+// complete.
+func (d *PloopDisks) PrepareRollback(ctx context.Context, disk string) error {
+	r := volumeClaims(NamespacePath(disk))
+	err := d.CheckRollback(ctx, disk)
+	if err == nil {
+		err = d.eachLUN(ctx, disk, func(target string, l *targetpb.Lun) error {
+			r.Names = append(r.Names, claim.LUN(target, l.GetNumber()))
+			return nil
+		})
+	}
+	if err != nil {
+		return err
+	}
+	all, err := findClaims(ctx, d.admin, r, false)
+	if err != nil {
+		return err
+	}
+	for _, c := range all {
+		b := &metapb.NbdBinding{Export: c.Name, Client: c.Client, Volume: claim.Unknown, Owner: c.Owner, Invalidate: true}
+		_, err := callMeta(ctx, d.admin, metapb.MetaClient.BindNbdClient, b)
+		if err != nil && claim.ParseName(c.Name).Target != "" { // other front ends count the rollbacks of the disk
+			return d.admin.Explain("invalidate the claims to "+disk, err)
+		}
+	}
+	warnOfClaims(d.admin, all)
+	return nil
+}
+
+// eachLUN calls f for the LUNs that show the current state of a disk, until it fails.
+func (d *PloopDisks) eachLUN(ctx context.Context, disk string, f func(target string, l *targetpb.Lun) error) error {
 	reply, err := callTargets(ctx, d.admin, "list targets", targetpb.TargetsClient.ListTargets, &targetpb.ListTargetsRequest{})
 	for _, t := range reply.GetTargets() {
 		for _, l := range t.GetLuns() {
-			if l.GetDisk() == NamespacePath(disk) {
-				return Errorf(Refused, "cannot roll back %s: the %w as LUN %d of target %s, whose initiators would not notice the rollback; "+
-					`remove the LUN with "pstorage iscsi lun-del", which keeps the disk, and add it again after the rollback`,
-					disk, ploopimage.ErrBusy, l.GetNumber(), t.GetName())
+			if err == nil && l.GetDisk() == NamespacePath(disk) {
+				err = f(t.GetName(), l)
 			}
 		}
 	}

@@ -1,17 +1,17 @@
 package admin_test
 
 import (
-	"errors"
 	"strings"
 	"testing"
 
 	"pstorage/admin"
+	"pstorage/internal/claim"
 	"pstorage/ploop"
 	"pstorage/ploop/descriptor"
 	"pstorage/ploop/image"
 )
 
-func TestOnlyALUNOfItsCurrentStateKeepsADiskFromARollback(t *testing.T) {
+func TestARollbackOfADiskInvalidatesTheClaimsToItsCurrentState(t *testing.T) {
 	const disk, monday = "/ct/DiskDescriptor.xml", "{11111111-0000-0000-0000-000000000000}"
 	cluster, m := startMounted(t)
 	c, ctx := cluster.Admin, t.Context()
@@ -27,14 +27,16 @@ func TestOnlyALUNOfItsCurrentStateKeepsADiskFromARollback(t *testing.T) {
 
 	ok(c.CreateTarget(ctx, "t", admin.CreateTargetOptions{Portals: []string{"127.0.0.1:3261"}}))
 	ok(c.AddLUN(ctx, "t", 1, admin.AddLUNOptions{Disk: disk + "@" + monday}))
-	check(disks.CheckRollback(ctx, disk))
-	ok(c.AddLUN(ctx, "t", 2, admin.AddLUNOptions{Disk: disk}))
-	check(disks.CheckRollback(ctx, "/other/DiskDescriptor.xml"))
-	err := disks.CheckRollback(ctx, disk)
-	wantError(t, err, admin.Refused, "as LUN 2 of target")
-	if !errors.Is(err, image.ErrBusy) {
-		t.Errorf("%v does not count as a disk in use", err)
+	target := ok(c.AddLUN(ctx, "t", 2, admin.AddLUNOptions{Disk: disk}))
+	check(disks.PrepareRollback(ctx, disk))
+	for _, l := range target.LUNs {
+		claimAs(t, ok(cluster.Dial()).Meta, claim.LUN(target.IQN, l.Number), "iqn.a", ok(c.Volume(ctx, l.Volume)).ID)
 	}
+	check(disks.PrepareRollback(ctx, "/other/DiskDescriptor.xml"))
+	wantClaims(t, c, target.IQN+"/1 iqn.a current", target.IQN+"/2 iqn.a current")
+	check(disks.PrepareRollback(ctx, disk))
+	wantClaims(t, c, target.IQN+"/1 iqn.a current", target.IQN+"/2 iqn.a stale")
+	wantNotice(t, cluster.Notices(), "client iqn.a may still hold")
 
 	plan := ok(c.PlanDeleteLUN(ctx, "t", 2))
 	if !strings.HasSuffix(plan.Question(), "is kept.") {

@@ -18,7 +18,8 @@ import (
 // newest snapshot.
 type RollbackPlan struct {
 	Snapshot views.Snapshot
-	Volume   views.Volume // as it is now; each rollback changes its ID
+	Volume   views.Volume  // as it is now; each rollback changes its ID
+	Claims   []views.Claim // that the rollback invalidates
 }
 
 // Warning says that the rollback undoes an enlargement of the volume; empty: it does not.
@@ -42,7 +43,7 @@ func (p *RollbackPlan) Question() string {
 	if p.Volume.TrashSeconds > 0 {
 		effect = "Its present state stays in the trash for up to " + p.Volume.Trash + ". "
 	}
-	return strings.TrimSpace("Roll back " + what + "? " + effect + p.Warning())
+	return strings.TrimSpace("Roll back "+what+"? "+effect+p.Warning()) + claimsSentence(p.Claims)
 }
 
 // PlanRollback plans the rollback of a snapshot's volume.
@@ -55,15 +56,27 @@ func (c *Client) PlanRollback(ctx context.Context, snapshot string) (*RollbackPl
 	if err != nil {
 		return nil, c.Explain("roll back "+s.Volume, err)
 	}
-	return &RollbackPlan{s, views.NewVolume(file)}, nil
+	claims, err := findClaims(ctx, c, volumeClaims(s.Volume), false)
+	if err != nil {
+		return nil, err
+	}
+	return &RollbackPlan{s, views.NewVolume(file), views.NewClaims(claims)}, nil
 }
 
 // Rollback rolls a volume back, unless it is in use or was rolled back since the plan. If its last
 // client did not close it, Rollback opens and closes it first.
-func (c *Client) Rollback(ctx context.Context, p *RollbackPlan) (views.Volume, error) {
+func (c *Client) Rollback(ctx context.Context, p *RollbackPlan) (v views.Volume, err error) {
 	if p == nil {
 		return views.Volume{}, errNoPlan
 	}
+	err = invalidating(ctx, c, volumeClaims(p.Snapshot.Volume), func() (err error) {
+		v, err = rollBack(ctx, c, p)
+		return err
+	})
+	return v, err
+}
+
+func rollBack(ctx context.Context, c *Client, p *RollbackPlan) (views.Volume, error) {
 	id, err := snapshotID(p.Snapshot.UUID)
 	if err != nil {
 		return views.Volume{}, err

@@ -323,9 +323,15 @@ func (c *Client) DeleteTarget(ctx context.Context, p *DeleteTargetPlan) error {
 		return errNoPlan
 	}
 	_, err := c.onTarget(p.Name, func(iqn string, host Host) (*targetpb.Target, error) {
-		_, err := callTargets(ctx, c, "target "+iqn, targetpb.TargetsClient.DeleteTarget,
-			&targetpb.DeleteTargetRequest{Name: iqn, Revision: p.Revision, Force: p.Force, Host: host.Name, HostId: host.ID, Boot: host.Boot})
-		return nil, err
+		before, _, err := c.findTarget(ctx, "target", iqn, false)
+		if CodeOf(err) == Unavailable { // the deletion reports other errors, unless it is a repeat
+			return nil, err
+		}
+		return nil, invalidating(ctx, c, lunClaims(iqn, before.GetLuns()...), func() error {
+			_, err := callTargets(ctx, c, "target "+iqn, targetpb.TargetsClient.DeleteTarget,
+				&targetpb.DeleteTargetRequest{Name: iqn, Revision: p.Revision, Force: p.Force, Host: host.Name, HostId: host.ID, Boot: host.Boot})
+			return err
+		})
 	})
 	return err
 }

@@ -141,7 +141,15 @@ func (c *Client) RestoreTrash(ctx context.Context, p *RestoreTrashPlan) (restore
 	}
 	for _, e := range p.Entries {
 		var file *metapb.FileInfo
-		if file, err = c.restoreEntry(ctx, p, e); err != nil {
+		replaced := &metapb.ListClaimsRequest{}
+		if p.InPlace() {
+			replaced = volumeClaims(e.Name)
+		}
+		err = invalidating(ctx, c, replaced, func() (err error) {
+			file, err = c.restoreEntry(ctx, p, e)
+			return err
+		})
+		if err != nil {
 			break
 		}
 		restored = append(restored, views.RestoredEntry{ID: e.ID, Volume: views.NewVolume(file)})

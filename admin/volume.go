@@ -165,6 +165,7 @@ type RemoveVolumePlan struct {
 	// KeepSnapshots implies Defer. The snapshots outlive the volume, and can be cloned, read and
 	// deleted by their UUIDs.
 	KeepSnapshots bool
+	Claims        []views.Claim // that the removal invalidates
 }
 
 // Question returns what to ask before the removal; empty: nothing would be lost.
@@ -173,12 +174,12 @@ func (p *RemoveVolumePlan) Question() string {
 		return ""
 	}
 	if p.ToTrash() {
-		return "Move volume " + p.Summary() + " to the trash, where it stays for up to " + p.Volume.Trash + "?"
+		return "Move volume " + p.Summary() + " to the trash, where it stays for up to " + p.Volume.Trash + "?" + claimsSentence(p.Claims)
 	}
 	if p.KeepSnapshots {
-		return "Delete volume " + p.Summary() + " and keep only its snapshots?"
+		return "Delete volume " + p.Summary() + " and keep only its snapshots?" + claimsSentence(p.Claims)
 	}
-	return "Delete volume " + p.Summary() + " and all its data?"
+	return "Delete volume " + p.Summary() + " and all its data?" + claimsSentence(p.Claims)
 }
 
 // ToTrash reports whether the volume goes to the trash. Symbolic links and incomplete imports do
@@ -220,6 +221,11 @@ func (c *Client) PlanRemoveVolume(ctx context.Context, name string) (*RemoveVolu
 		return nil, c.Explain(path[1:], err)
 	}
 	p := &RemoveVolumePlan{Volume: views.NewVolume(file), Identity: file.GetIdentity()}
+	claims, err := findClaims(ctx, c, volumeClaims(path), false)
+	if err != nil {
+		return nil, err
+	}
+	p.Claims = views.NewClaims(claims)
 	for _, a := range file.GetSharing().GetAttachments() {
 		if a.GetState() == metapb.Attachment_ATTACHED {
 			p.Attached = append(p.Attached, cmp.Or(a.GetHost().GetShown(), a.GetHost().GetName()))
@@ -233,6 +239,10 @@ func (c *Client) RemoveVolume(ctx context.Context, p *RemoveVolumePlan) error {
 	if p == nil {
 		return errNoPlan
 	}
+	return invalidating(ctx, c, volumeClaims(p.Volume.Name), func() error { return removeVolume(ctx, c, p) })
+}
+
+func removeVolume(ctx context.Context, c *Client, p *RemoveVolumePlan) error {
 	var bases []*metapb.Snapshot // of backups; they are of no use without their volume
 	if p.KeepSnapshots && p.Volume.Snapshots > 0 {
 		bases = c.backupSnapshots(ctx, "/"+p.Volume.Name)
@@ -262,6 +272,10 @@ func (c *Client) RenameVolume(ctx context.Context, name, newName string) error {
 	if err != nil {
 		return err
 	}
+	return invalidating(ctx, c, volumeClaims(from), func() error { return renameVolume(ctx, c, from, to) })
+}
+
+func renameVolume(ctx context.Context, c *Client, from, to string) error {
 	file, err := c.lookup(ctx, from)
 	if file.GetHolder() != "" { // a front end keeps a volume for some seconds after its last client
 		err = c.Call(ctx, func(ctx context.Context, conn *Conn) error {

@@ -75,6 +75,9 @@ var operations = map[string]operation{
 
 	"recover-packed": {at("recover-packed"), at("recoverPacked")},
 
+	"claims list":  {at("claims"), at("listClaims")},
+	"claims clear": {at("clear-claims"), at("clearClaims")},
+
 	"trash list":    {at("/trash"), at("listTrash")},
 	"trash restore": {at("restore-trash"), at("restoreTrashEntry")},
 	"trash purge":   {at("purge-trash"), at("purgeTrashEntry")},

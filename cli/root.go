@@ -112,7 +112,7 @@ var groups = []struct {
 	}},
 	{"Client access", []constructor{
 		nbd.Command, iscsi.Command, vhost.Command, mount.Command, ploop.Command, ha.Command,
-		volume.AttachCommand, volume.DetachCommand, volume.AttachmentsCommand,
+		volume.AttachCommand, volume.DetachCommand, volume.AttachmentsCommand, volume.ClaimsCommand,
 	}},
 	{"Monitoring and configuration", []constructor{
 		cluster.ListHostsCommand, cluster.GetEventCommand, cluster.HistoryCommand, cluster.GetConfigCommand, cluster.SetConfigCommand,

@@ -75,6 +75,8 @@ var callTable = byMethod(map[string]map[string]callRow{
 
 		"BindNbdClient":    {mayUse, idempotent, noReplay, noEvent, unchecked},
 		"UnbindNbdClient":  {mayUse, idempotent, noReplay, noEvent, unchecked},
+		"ListClaims":       reads(mayLook),
+		"ClearClaims":      {mayChange, idempotent, noReplay, logs(clearClaimsEvent), unchecked},
 		"UnblockNbdClient": {mayChange, "unbind_nbd_client", emptyReply, logs(unblockNbdClientEvent), unchecked},
 	},
 	metapb.Attachments_ServiceDesc.ServiceName: {

@@ -10,6 +10,8 @@ import (
 
 	"google.golang.org/grpc"
 
+	clientclaim "pstorage/internal/claim"
+	"pstorage/internal/english"
 	"pstorage/meta/fsm"
 	"pstorage/meta/hapb"
 	"pstorage/meta/license"
@@ -124,6 +126,15 @@ func detachVolumeEvent(_ *Server, in *metapb.DetachVolumeRequest) events.Event {
 
 func unblockNbdClientEvent(_ *Server, in *metapb.NbdBinding) events.Event {
 	return event("volume-changed", "NBD client "+in.Client+" was unblocked", in.Export)
+}
+
+func clearClaimsEvent(_ *Server, in *metapb.Claims) events.Event {
+	var clients, names []string
+	for _, c := range in.Claims {
+		clients, names = append(clients, clientclaim.Initiator(c.Client)), append(names, clientclaim.ParseName(c.Name).String())
+	}
+	clients, names = slices.Compact(slices.Sorted(slices.Values(clients))), slices.Compact(slices.Sorted(slices.Values(names)))
+	return event("volume-changed", "the claims of "+english.Names("client", clients, len(clients))+" were cleared", names...)
 }
 
 func setQuotaEvent(_ *Server, in *metapb.SetQuotaRequest) events.Event {

@@ -87,7 +87,7 @@ func Start(ctx context.Context, cfg Config) (*Daemon, error) {
 		d.log = slog.New(slog.DiscardHandler)
 	}
 	exports := nbd.New(nbd.Config{Catalog: cfg.nbdCatalog(), Logger: d.log, Registry: cfg.Registry, TLS: cfg.NBDTLS,
-		WaitForSpace: cfg.WaitForSpace, Bindings: cfg.NBDBindings, AddressBindings: cfg.NBDExports.bindings()})
+		WaitForSpace: cfg.WaitForSpace, Bindings: cfg.NBDBindings, AddressBindings: claimsOf(cfg.Catalog)})
 	d.nbd = protocolServer{protocol: "nbd", server: exports}
 	d.iscsi = protocolServer{protocol: "iscsi", server: iscsi.New(iscsiConfig(&cfg, d.log))}
 	d.localNBD = protocolServer{protocol: "nbd", server: exports, listeners: cfg.NBDSockets.listen(ctx, cfg.NBD, d.log)}
@@ -123,7 +123,7 @@ func (c *Config) nbdCatalog() block.Catalog {
 // volumes in directories, since iSCSI names have no slashes, and those that openVolumes excludes.
 func iscsiConfig(cfg *Config, log *slog.Logger) iscsi.Config {
 	c := iscsi.Config{Catalog: cfg.Catalog, Targets: cfg.Targets, Reservations: cfg.Reservations, LikeLUN: cfg.LikeLUN,
-		Logger: log, Registry: cfg.iscsiMetrics("volumes")}
+		Claims: claimsOf(cfg.Catalog), Logger: log, Registry: cfg.iscsiMetrics("volumes")}
 	if cfg.Targets == nil {
 		c.Catalog = cfg.openVolumes()
 	}

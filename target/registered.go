@@ -103,7 +103,7 @@ func serveRegistered(cfg *Config, exports *nbd.Server, log *slog.Logger) *regist
 	agent := registry.New(config)
 	server := iscsi.New(iscsi.Config{
 		Catalog: r.LUNs, Targets: agent, Watch: func(name string) { agent.Watch(name); f.movable.look() },
-		Reservations: r.Reservations, Relay: agent.Relay, Logger: log, Registry: cfg.iscsiMetrics("registered"),
+		Reservations: r.Reservations, Claims: claimsOf(r.LUNs.volumes), Relay: agent.Relay, Logger: log, Registry: cfg.iscsiMetrics("registered"),
 	})
 	if node != nil {
 		node.Relay().Handle(server.ServeRelayed)

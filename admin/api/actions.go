@@ -57,6 +57,7 @@ type RenameRequest struct {
 
 func (c *caller) renameVolume(ctx context.Context, in *struct {
 	VolumeChange
+	ClaimClearing
 	Body RenameRequest
 }) (*tagged[Volume], error) {
 	name, err := c.scope.newVolumeName(in.Body.Name)
@@ -68,13 +69,17 @@ func (c *caller) renameVolume(ctx context.Context, in *struct {
 		return nil, err
 	}
 	var failure error
-	if name != v.Name {
-		failure = c.admin.RenameVolume(change, v.Name, name)
+	oldName := v.Name
+	if name != oldName {
+		failure = c.admin.RenameVolume(in.clearing(change), oldName, name)
 	}
 	if v, err = c.volume(ctx, v.UUID); err == nil && v.Name == name { // perhaps by another attempt
 		failure = nil
 	}
-	return c.volumeReply(v), cmp.Or(failure, err)
+	if err := cmp.Or(failure, err); err != nil {
+		return nil, err
+	}
+	return c.replyWithClaims(ctx, v, oldName), nil
 }
 
 // RollbackRequest discards what was written to a volume since its most recent snapshot.
@@ -84,6 +89,7 @@ type RollbackRequest struct {
 
 func (c *caller) rollBackVolume(ctx context.Context, in *struct {
 	VolumeChange
+	ClaimClearing
 	Body RollbackRequest
 }) (*tagged[Volume], error) {
 	change, v, err := c.volumeToActOn(ctx, in.VolumeChange, false)
@@ -101,8 +107,10 @@ func (c *caller) rollBackVolume(ctx context.Context, in *struct {
 	if s.Volume != v.Name || s.Kept {
 		return nil, problem(admin.Invalid, "%q is not a snapshot of %q", given, v.Name)
 	}
-	v, err = c.admin.Rollback(change, &admin.RollbackPlan{Snapshot: s, Volume: v})
-	return c.volumeReply(v), err
+	if v, err = c.admin.Rollback(in.clearing(change), &admin.RollbackPlan{Snapshot: s, Volume: v}); err != nil {
+		return nil, err
+	}
+	return c.replyWithClaims(ctx, v, v.Name), nil
 }
 
 func (c *caller) flattenVolume(ctx context.Context, in *struct{ VolumeChange }) (*located[Task], error) {

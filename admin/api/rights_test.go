@@ -93,6 +93,8 @@ var tour = []step{
 	{`PUT /exports/$D%2Fv {"clients":["unix"]}`, writers, 200, `"clients":["unix"]`, ""},
 	{"GET /exports/$D%2Fv", everyone, 200, `"clients":["unix"]`, ""},
 	{"GET /exports", everyone, 200, `"name":"$D/old"`, ""},
+	{"GET /claims?name=$D/v", everyone, 200, `"client":"10.0.0.8","protocol":"nbd","volume":"$D/v","state":"refused"`, ""},
+	{"DELETE /claims/$D%2Fv/10.0.0.8", writers, 204, "", ""},
 	{"DELETE /exports/$D%2Fv/blocked/10.0.0.7", "A", 204, "", ""},
 	{"DELETE /exports/$D%2Fv", writers, 204, "", ""},
 	{"DELETE /exports/$D%2Fold", writers, 204, "", ""},
@@ -218,7 +220,9 @@ func TestEveryRouteAgainstEveryRoleAndAnOutsider(t *testing.T) {
 			ok(s.Admin.JoinHA(t.Context(), admin.JoinHAOptions{})) // makes the host known without a target daemon
 			s.Register("nas", "secret")
 			for _, volume := range []string{"old", "refused"} {
-				ok(ok(s.Dial()).Meta.BindNbdClient(t.Context(), &metapb.NbdBinding{Export: "hidden/v", Client: "10.0.0.7", Volume: volume, Owner: 1}))
+				for _, client := range []string{"10.0.0.7", "10.0.0.8"} {
+					ok(ok(s.Dial()).Meta.BindNbdClient(t.Context(), &metapb.NbdBinding{Export: "hidden/v", Client: client, Volume: volume, Owner: 1}))
+				}
 			}
 			host := ok(s.Admin.ThisHost()).ID
 			actor := s.user("actor", role, map[bool]string{true: "hidden"}[confined])

@@ -68,6 +68,9 @@ func routes() []route {
 		{"DELETE /exports/{export}", "deleteExport", provisioners, 204, "Delete an NBD export and its restrictions", by((*caller).deleteExport)},
 		{"DELETE /exports/{export}/blocked/{client}", "unblockNBDClient", clusterAdmins, 204, "Unblock the NBD clients of an address", by((*caller).unblockClient)},
 
+		{"GET /claims", "listClaims", viewers, 200, "List the claims of NBD and iSCSI clients", by((*caller).listClaims)},
+		{"DELETE /claims/{name}/{client}", "clearClaims", provisioners, 204, "Clear the claims of a client that has stopped", by((*caller).clearClaims)},
+
 		{"GET /targets", "listTargets", clusterViewers, 200, "List iSCSI targets", by((*caller).listTargets)},
 		{"POST /targets", "createTarget", clusterAdmins, 201, "Create an iSCSI target on this server's host", by((*caller).createTarget)},
 		{"GET /targets/{target}", "getTarget", clusterViewers, 200, "Get an iSCSI target", by((*caller).getTarget)},

@@ -165,6 +165,7 @@ func (c *caller) updateTarget(ctx context.Context, in *struct {
 
 func (c *caller) deleteTarget(ctx context.Context, in *struct {
 	TargetChange
+	ClaimClearing
 	Force bool `query:"force" doc:"Delete the target even if it is registered on another host."`
 }) (*struct{}, error) {
 	plan, err := c.admin.PlanDeleteTarget(ctx, in.Target) // the deletion fails if the target changes from now on
@@ -175,7 +176,7 @@ func (c *caller) deleteTarget(ctx context.Context, in *struct {
 		return nil, err
 	}
 	plan.Force = in.Force
-	return nil, c.admin.DeleteTarget(ctx, plan)
+	return nil, c.admin.DeleteTarget(in.clearing(ctx), plan)
 }
 
 func (c *caller) startTarget(ctx context.Context, in *struct{ TargetChange }) (*tagged[Target], error) {
@@ -215,6 +216,7 @@ func (c *caller) addLUN(ctx context.Context, in *struct {
 
 func (c *caller) removeLUN(ctx context.Context, in *struct {
 	TargetChange
+	ClaimClearing
 	LUN   uint32 `path:"lun" maximum:"65535"`
 	Force bool   `query:"force" doc:"Remove the LUN even if initiators are logged in."`
 }) (*tagged[Target], error) {
@@ -226,5 +228,5 @@ func (c *caller) removeLUN(ctx context.Context, in *struct {
 		return nil, err
 	}
 	plan.Force = in.Force
-	return targetReply(c.admin.DeleteLUN(ctx, plan))
+	return targetReply(c.admin.DeleteLUN(in.clearing(ctx), plan))
 }

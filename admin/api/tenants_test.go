@@ -27,7 +27,7 @@ import (
 var tenantBounds = map[string]string{
 	"API requests": `getToken getCapacity listEvents listDirectories getDirectory listVolumes getVolume listSchedules getSchedule listSnapshots
 		getSnapshot listSnapshotGroups getSnapshotGroup listAttachments listExports getExport listTasks getTask
-		listTrash getTrashEntry purgeTrashEntry
+		listTrash getTrashEntry purgeTrashEntry listClaims clearClaims
 		deleteDirectory deleteSchedule deleteSnapshotGroup deleteExport replaceExport cancelTask`,
 	"Usage measurements": "getVolumeUsage listSnapshotUsage",
 	"Volume space":       "createVolume resizeVolume cloneVolume cloneSnapshot rollBackVolume",

@@ -27,6 +27,7 @@ type Volume struct {
 	Created       time.Time      `json:"created,omitzero"`
 	LastBackup    *LastBackup    `json:"last_backup,omitempty"`
 	Packing       *views.Packing `json:"packing,omitempty" doc:"Absent without erasure coding and compression."`
+	StaleClaims   []Claim        `json:"stale_claims,omitempty" doc:"Only in the response to a rollback or rename: the clients that may still hold the old data."`
 	Attributes
 }
 
@@ -200,6 +201,7 @@ func checkUnambiguous(v views.Volume) error {
 
 func (c *caller) deleteVolume(ctx context.Context, in *struct {
 	VolumeChange
+	ClaimClearing
 	Force         bool `query:"force" doc:"Delete the volume even if it is in use, is attached to a host, or has protected snapshots."`
 	Defer         bool `query:"defer" doc:"Delete the volume even if it has clones. The data that they need is deleted with the last of them."`
 	KeepSnapshots bool `query:"keep_snapshots" doc:"Like defer, but its snapshots remain available by their UUIDs."`
@@ -213,7 +215,7 @@ func (c *caller) deleteVolume(ctx context.Context, in *struct {
 			return nil, err
 		}
 	}
-	return nil, c.admin.RemoveVolume(ctx, &admin.RemoveVolumePlan{Volume: v, Force: in.Force, Defer: in.Defer, KeepSnapshots: in.KeepSnapshots})
+	return nil, c.admin.RemoveVolume(in.clearing(ctx), &admin.RemoveVolumePlan{Volume: v, Force: in.Force, Defer: in.Defer, KeepSnapshots: in.KeepSnapshots})
 }
 
 func (c *caller) checkDetached(ctx context.Context, v views.Volume) error {

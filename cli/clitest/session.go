@@ -329,3 +329,8 @@ func Golden(t *testing.T, name, got string) {
 func (*FakeMeta) Space(context.Context, *metapb.SpaceRequest, ...grpc.CallOption) (*metapb.SpaceReply, error) {
 	return &metapb.SpaceReply{}, nil
 }
+
+// ListClaims implements metapb.MetaClient. No client has a claim.
+func (f *FakeMeta) ListClaims(context.Context, *metapb.ListClaimsRequest, ...grpc.CallOption) (*metapb.Claims, error) {
+	return &metapb.Claims{}, nil
+}

@@ -106,6 +106,13 @@ func HostGroupTable(w io.Writer, groups []views.HostGroup) error {
 	})
 }
 
+// ClaimTable writes a line for each claim.
+func ClaimTable(w io.Writer, claims []views.Claim) error {
+	return List(w, []string{"NAME", "CLIENT", "PROTOCOL", "STATE", "VOLUME"}, claims, func(c views.Claim) []string {
+		return []string{c.Name, c.Client, c.Protocol, c.State, orDash(c.Volume)}
+	})
+}
+
 func inMebi(n uint64) string { return strconv.FormatUint((n+mebi-1)/mebi, 10) + "M" }
 
 func yesNo(is bool, yes, no string) string {

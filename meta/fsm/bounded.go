@@ -52,3 +52,19 @@ func (t boundedTable) delete(key []byte) {
 	count := t.key("count", nil)
 	t.tx.put(t.tx.cluster, count, nodeKey(number(t.tx.cluster.Get(count))-1))
 }
+
+// keys returns the keys that begin with a prefix.
+func (t boundedTable) keys(prefix []byte) [][]byte {
+	all := keysWith(t.tx.cluster, t.key("r", prefix))
+	for i := range all {
+		all[i] = all[i][len(t.key("r", nil)):]
+	}
+	return all
+}
+
+// oldest returns the one of some keys whose record was written longest ago.
+func (t boundedTable) oldest(keys [][]byte) []byte {
+	return slices.MinFunc(keys, func(a, b []byte) int {
+		return slices.Compare(t.tx.cluster.Get(t.key("s", a)), t.tx.cluster.Get(t.key("s", b)))
+	})
+}

@@ -70,8 +70,8 @@ var executors = map[protoreflect.Name]executor{
 	"save_reservations": tableReturns(reservationTable.save),
 	"set_export":        returns((*txn).setExport),
 	"delete_export":     does((*txn).deleteExport),
-	"bind_nbd_client":   tableReturns(nbdBindingTable.bind),
-	"unbind_nbd_client": tableDoes(nbdBindingTable.unbind),
+	"bind_nbd_client":   tableReturns(clientClaimTable.bind),
+	"unbind_nbd_client": tableDoes(clientClaimTable.unbind),
 	"set_key":           tableReturns(accountTable.setKey),
 	"set_host":          tableDoes(hostTable.set),
 

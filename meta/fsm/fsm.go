@@ -27,7 +27,8 @@
 //	                  console/NAME fsmpb.ConsoleAccount: who may sign in to the web console
 //	                  host-group/NAME
 //	                               fsmpb.HostGroup: iSCSI initiators that LUNs can be limited to
-//	                  nbd-client/...   fsmpb.NbdBinding (nbdbindings.go, bounded.go)
+//	                  nbd-client/...   fsmpb.NbdBinding (clientclaims.go, bounded.go)
+//	                  refused-client/...   the same
 //	                  former-lun/...   fsmpb.FormerInitiators (initiators_former.go, bounded.go)
 //	                  epoch        the least of any grant from now on, if a majority was given up:
 //	                               u64

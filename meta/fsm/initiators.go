@@ -8,6 +8,9 @@ import (
 	"pstorage/meta/fsm/fsmpb"
 )
 
+// Front ends up to 0.5 keep the lists of this file and of initiators_former.go. Later ones turn
+// them into claims when they open a volume.
+//
 // Reservations.known lists the initiator ports that have identified a volume. A port that is not
 // listed has not identified it, but only if the list is complete, which Node.initiators tells. The
 // list is incomplete when

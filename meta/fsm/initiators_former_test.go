@@ -64,7 +64,7 @@ func TestTheFormatOfClientRecordsIsPinned(t *testing.T) {
 	var have strings.Builder
 	records := b.dump()["cluster"]
 	for _, key := range slices.Sorted(maps.Keys(records)) {
-		if strings.HasPrefix(key, nbdBindingPrefix) || strings.HasPrefix(key, formerLunPrefix) {
+		if strings.HasPrefix(key, clientClaimPrefix) || strings.HasPrefix(key, formerLunPrefix) {
 			fmt.Fprintf(&have, "%q\n%s", key, hex.Dump([]byte(records[key])))
 		}
 	}

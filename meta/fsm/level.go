@@ -86,7 +86,7 @@ const (
 	ContentsLevel = 14
 	// NetworkFaultLevel: failovers record that a network caused them (ResourceEvent.network_fault).
 	NetworkFaultLevel = 14
-	// BindingLevel: the state records the data that NBD clients use (NbdBinding).
+	// BindingLevel: the state records the claims of clients (NbdBinding).
 	BindingLevel = 14
 	// SANLevel: targets span hosts, LUNs have masks, and new volumes have marked serial numbers.
 	SANLevel = 14
@@ -95,6 +95,8 @@ const (
 	// AliasLevel: imports and NBD exports record how users know their snapshots (origin_uuid,
 	// snapshot_name).
 	AliasLevel = 15
+	// ClaimLevel: claims record their names, and refusals have an index (clientClaimTable).
+	ClaimLevel = 15
 )
 
 // LevelOf returns the level that a cluster needs for a command. Recovered.skip needs none: the

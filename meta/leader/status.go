@@ -52,7 +52,8 @@ func (l *Leader) sources() []health.Source {
 	m := l.monitor
 	return []health.Source{m.UnreachableServers, m.RecoveredMetadata, review.Conditions, review.UnknownServers(l.sessions),
 		m.StoppedRecovery, m.DiskFaults, m.ChunkServers, l.copies, m.MetadataServers, m.Volumes, l.licenseConditions, m.LowSpace,
-		m.PausedWork, l.history.Conditions, m.RebuildSpace, l.fullServers, l.awaitedBlocks, l.outsideNetworks, l.disks.Conditions, l.writeCaches.conditions}
+		m.PausedWork, l.history.Conditions, m.RebuildSpace, l.fullServers, l.awaitedBlocks, l.outsideNetworks, l.disks.Conditions, l.writeCaches.conditions,
+		refusedClients}
 }
 
 // Watch adds a source to the cluster's health.

@@ -298,7 +298,7 @@ func (x RemoveServersRequest_Action) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use RemoveServersRequest_Action.Descriptor instead.
 func (RemoveServersRequest_Action) EnumDescriptor() ([]byte, []int) {
-	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{142, 0}
+	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{145, 0}
 }
 
 type NotLeader struct {
@@ -10667,13 +10667,16 @@ func (*DeleteExportReply) Descriptor() ([]byte, []int) {
 	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{132}
 }
 
-// NbdBinding is the data that the NBD clients of one address use under an export name. volume is opaque. owner is random, and stands for their connections to one front end.
+// NbdBinding is a claim (internal/claim): export is its name, and volume its data. find: only return the stored claim.
+// invalidate: give a stored claim this data instead of its own; it needs level 15.
 type NbdBinding struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Export        string                 `protobuf:"bytes,1,opt,name=export,proto3" json:"export,omitempty"`
 	Client        string                 `protobuf:"bytes,2,opt,name=client,proto3" json:"client,omitempty"`
 	Volume        string                 `protobuf:"bytes,3,opt,name=volume,proto3" json:"volume,omitempty"`
 	Owner         uint64                 `protobuf:"fixed64,4,opt,name=owner,proto3" json:"owner,omitempty"`
+	Find          bool                   `protobuf:"varint,5,opt,name=find,proto3" json:"find,omitempty"`
+	Invalidate    bool                   `protobuf:"varint,6,opt,name=invalidate,proto3" json:"invalidate,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -10736,9 +10739,26 @@ func (x *NbdBinding) GetOwner() uint64 {
 	return 0
 }
 
+func (x *NbdBinding) GetFind() bool {
+	if x != nil {
+		return x.Find
+	}
+	return false
+}
+
+func (x *NbdBinding) GetInvalidate() bool {
+	if x != nil {
+		return x.Invalidate
+	}
+	return false
+}
+
+// recorded: the data of an earlier claim; empty: none, or the same one. unchanged: nothing was stored, and owner is that of the earlier claim.
 type BindNbdClientReply struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Recorded      string                 `protobuf:"bytes,1,opt,name=recorded,proto3" json:"recorded,omitempty"`
+	Owner         uint64                 `protobuf:"fixed64,2,opt,name=owner,proto3" json:"owner,omitempty"`
+	Unchanged     bool                   `protobuf:"varint,3,opt,name=unchanged,proto3" json:"unchanged,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -10780,6 +10800,201 @@ func (x *BindNbdClientReply) GetRecorded() string {
 	return ""
 }
 
+func (x *BindNbdClientReply) GetOwner() uint64 {
+	if x != nil {
+		return x.Owner
+	}
+	return 0
+}
+
+func (x *BindNbdClientReply) GetUnchanged() bool {
+	if x != nil {
+		return x.Unchanged
+	}
+	return false
+}
+
+type ListClaimsRequest struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Path          string                 `protobuf:"bytes,1,opt,name=path,proto3" json:"path,omitempty"`
+	Names         []string               `protobuf:"bytes,2,rep,name=names,proto3" json:"names,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ListClaimsRequest) Reset() {
+	*x = ListClaimsRequest{}
+	mi := &file_meta_metapb_meta_proto_msgTypes[135]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ListClaimsRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ListClaimsRequest) ProtoMessage() {}
+
+func (x *ListClaimsRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_meta_metapb_meta_proto_msgTypes[135]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ListClaimsRequest.ProtoReflect.Descriptor instead.
+func (*ListClaimsRequest) Descriptor() ([]byte, []int) {
+	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{135}
+}
+
+func (x *ListClaimsRequest) GetPath() string {
+	if x != nil {
+		return x.Path
+	}
+	return ""
+}
+
+func (x *ListClaimsRequest) GetNames() []string {
+	if x != nil {
+		return x.Names
+	}
+	return nil
+}
+
+// Claim: path is the volume that has the name now, if any. stale: that is not the claimed data. refused: its client has tried to connect to it.
+type Claim struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Name          string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
+	Client        string                 `protobuf:"bytes,2,opt,name=client,proto3" json:"client,omitempty"`
+	Owner         uint64                 `protobuf:"fixed64,3,opt,name=owner,proto3" json:"owner,omitempty"`
+	Path          string                 `protobuf:"bytes,4,opt,name=path,proto3" json:"path,omitempty"`
+	Stale         bool                   `protobuf:"varint,5,opt,name=stale,proto3" json:"stale,omitempty"`
+	Refused       bool                   `protobuf:"varint,6,opt,name=refused,proto3" json:"refused,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Claim) Reset() {
+	*x = Claim{}
+	mi := &file_meta_metapb_meta_proto_msgTypes[136]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Claim) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Claim) ProtoMessage() {}
+
+func (x *Claim) ProtoReflect() protoreflect.Message {
+	mi := &file_meta_metapb_meta_proto_msgTypes[136]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Claim.ProtoReflect.Descriptor instead.
+func (*Claim) Descriptor() ([]byte, []int) {
+	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{136}
+}
+
+func (x *Claim) GetName() string {
+	if x != nil {
+		return x.Name
+	}
+	return ""
+}
+
+func (x *Claim) GetClient() string {
+	if x != nil {
+		return x.Client
+	}
+	return ""
+}
+
+func (x *Claim) GetOwner() uint64 {
+	if x != nil {
+		return x.Owner
+	}
+	return 0
+}
+
+func (x *Claim) GetPath() string {
+	if x != nil {
+		return x.Path
+	}
+	return ""
+}
+
+func (x *Claim) GetStale() bool {
+	if x != nil {
+		return x.Stale
+	}
+	return false
+}
+
+func (x *Claim) GetRefused() bool {
+	if x != nil {
+		return x.Refused
+	}
+	return false
+}
+
+type Claims struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Claims        []*Claim               `protobuf:"bytes,1,rep,name=claims,proto3" json:"claims,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Claims) Reset() {
+	*x = Claims{}
+	mi := &file_meta_metapb_meta_proto_msgTypes[137]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Claims) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Claims) ProtoMessage() {}
+
+func (x *Claims) ProtoReflect() protoreflect.Message {
+	mi := &file_meta_metapb_meta_proto_msgTypes[137]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Claims.ProtoReflect.Descriptor instead.
+func (*Claims) Descriptor() ([]byte, []int) {
+	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{137}
+}
+
+func (x *Claims) GetClaims() []*Claim {
+	if x != nil {
+		return x.Claims
+	}
+	return nil
+}
+
 type UnbindNbdClientReply struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	unknownFields protoimpl.UnknownFields
@@ -10788,7 +11003,7 @@ type UnbindNbdClientReply struct {
 
 func (x *UnbindNbdClientReply) Reset() {
 	*x = UnbindNbdClientReply{}
-	mi := &file_meta_metapb_meta_proto_msgTypes[135]
+	mi := &file_meta_metapb_meta_proto_msgTypes[138]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10800,7 +11015,7 @@ func (x *UnbindNbdClientReply) String() string {
 func (*UnbindNbdClientReply) ProtoMessage() {}
 
 func (x *UnbindNbdClientReply) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_metapb_meta_proto_msgTypes[135]
+	mi := &file_meta_metapb_meta_proto_msgTypes[138]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10813,7 +11028,7 @@ func (x *UnbindNbdClientReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UnbindNbdClientReply.ProtoReflect.Descriptor instead.
 func (*UnbindNbdClientReply) Descriptor() ([]byte, []int) {
-	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{135}
+	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{138}
 }
 
 // knows_masks: without it or masked_disks, each masked ploop disk has an export in the reply.
@@ -10827,7 +11042,7 @@ type ListExportsRequest struct {
 
 func (x *ListExportsRequest) Reset() {
 	*x = ListExportsRequest{}
-	mi := &file_meta_metapb_meta_proto_msgTypes[136]
+	mi := &file_meta_metapb_meta_proto_msgTypes[139]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10839,7 +11054,7 @@ func (x *ListExportsRequest) String() string {
 func (*ListExportsRequest) ProtoMessage() {}
 
 func (x *ListExportsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_metapb_meta_proto_msgTypes[136]
+	mi := &file_meta_metapb_meta_proto_msgTypes[139]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10852,7 +11067,7 @@ func (x *ListExportsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListExportsRequest.ProtoReflect.Descriptor instead.
 func (*ListExportsRequest) Descriptor() ([]byte, []int) {
-	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{136}
+	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{139}
 }
 
 func (x *ListExportsRequest) GetMaskedDisks() bool {
@@ -10879,7 +11094,7 @@ type ListExportsReply struct {
 
 func (x *ListExportsReply) Reset() {
 	*x = ListExportsReply{}
-	mi := &file_meta_metapb_meta_proto_msgTypes[137]
+	mi := &file_meta_metapb_meta_proto_msgTypes[140]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10891,7 +11106,7 @@ func (x *ListExportsReply) String() string {
 func (*ListExportsReply) ProtoMessage() {}
 
 func (x *ListExportsReply) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_metapb_meta_proto_msgTypes[137]
+	mi := &file_meta_metapb_meta_proto_msgTypes[140]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10904,7 +11119,7 @@ func (x *ListExportsReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListExportsReply.ProtoReflect.Descriptor instead.
 func (*ListExportsReply) Descriptor() ([]byte, []int) {
-	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{137}
+	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{140}
 }
 
 func (x *ListExportsReply) GetExports() []*Export {
@@ -10930,7 +11145,7 @@ type SetConfigRequest struct {
 
 func (x *SetConfigRequest) Reset() {
 	*x = SetConfigRequest{}
-	mi := &file_meta_metapb_meta_proto_msgTypes[138]
+	mi := &file_meta_metapb_meta_proto_msgTypes[141]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10942,7 +11157,7 @@ func (x *SetConfigRequest) String() string {
 func (*SetConfigRequest) ProtoMessage() {}
 
 func (x *SetConfigRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_metapb_meta_proto_msgTypes[138]
+	mi := &file_meta_metapb_meta_proto_msgTypes[141]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10955,7 +11170,7 @@ func (x *SetConfigRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetConfigRequest.ProtoReflect.Descriptor instead.
 func (*SetConfigRequest) Descriptor() ([]byte, []int) {
-	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{138}
+	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{141}
 }
 
 func (x *SetConfigRequest) GetSet() map[string]string {
@@ -10975,7 +11190,7 @@ type SetConfigReply struct {
 
 func (x *SetConfigReply) Reset() {
 	*x = SetConfigReply{}
-	mi := &file_meta_metapb_meta_proto_msgTypes[139]
+	mi := &file_meta_metapb_meta_proto_msgTypes[142]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10987,7 +11202,7 @@ func (x *SetConfigReply) String() string {
 func (*SetConfigReply) ProtoMessage() {}
 
 func (x *SetConfigReply) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_metapb_meta_proto_msgTypes[139]
+	mi := &file_meta_metapb_meta_proto_msgTypes[142]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11000,7 +11215,7 @@ func (x *SetConfigReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetConfigReply.ProtoReflect.Descriptor instead.
 func (*SetConfigReply) Descriptor() ([]byte, []int) {
-	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{139}
+	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{142}
 }
 
 func (x *SetConfigReply) GetConfig() map[string]string {
@@ -11029,7 +11244,7 @@ type CreateServerRequest struct {
 
 func (x *CreateServerRequest) Reset() {
 	*x = CreateServerRequest{}
-	mi := &file_meta_metapb_meta_proto_msgTypes[140]
+	mi := &file_meta_metapb_meta_proto_msgTypes[143]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11041,7 +11256,7 @@ func (x *CreateServerRequest) String() string {
 func (*CreateServerRequest) ProtoMessage() {}
 
 func (x *CreateServerRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_metapb_meta_proto_msgTypes[140]
+	mi := &file_meta_metapb_meta_proto_msgTypes[143]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11054,7 +11269,7 @@ func (x *CreateServerRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CreateServerRequest.ProtoReflect.Descriptor instead.
 func (*CreateServerRequest) Descriptor() ([]byte, []int) {
-	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{140}
+	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{143}
 }
 
 func (x *CreateServerRequest) GetAddress() string {
@@ -11097,7 +11312,7 @@ type CreateServerReply struct {
 
 func (x *CreateServerReply) Reset() {
 	*x = CreateServerReply{}
-	mi := &file_meta_metapb_meta_proto_msgTypes[141]
+	mi := &file_meta_metapb_meta_proto_msgTypes[144]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11109,7 +11324,7 @@ func (x *CreateServerReply) String() string {
 func (*CreateServerReply) ProtoMessage() {}
 
 func (x *CreateServerReply) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_metapb_meta_proto_msgTypes[141]
+	mi := &file_meta_metapb_meta_proto_msgTypes[144]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11122,7 +11337,7 @@ func (x *CreateServerReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CreateServerReply.ProtoReflect.Descriptor instead.
 func (*CreateServerReply) Descriptor() ([]byte, []int) {
-	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{141}
+	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{144}
 }
 
 func (x *CreateServerReply) GetId() uint32 {
@@ -11165,7 +11380,7 @@ type RemoveServersRequest struct {
 
 func (x *RemoveServersRequest) Reset() {
 	*x = RemoveServersRequest{}
-	mi := &file_meta_metapb_meta_proto_msgTypes[142]
+	mi := &file_meta_metapb_meta_proto_msgTypes[145]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11177,7 +11392,7 @@ func (x *RemoveServersRequest) String() string {
 func (*RemoveServersRequest) ProtoMessage() {}
 
 func (x *RemoveServersRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_metapb_meta_proto_msgTypes[142]
+	mi := &file_meta_metapb_meta_proto_msgTypes[145]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11190,7 +11405,7 @@ func (x *RemoveServersRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RemoveServersRequest.ProtoReflect.Descriptor instead.
 func (*RemoveServersRequest) Descriptor() ([]byte, []int) {
-	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{142}
+	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{145}
 }
 
 func (x *RemoveServersRequest) GetIds() []uint32 {
@@ -11217,7 +11432,7 @@ type RemoveServersReply struct {
 
 func (x *RemoveServersReply) Reset() {
 	*x = RemoveServersReply{}
-	mi := &file_meta_metapb_meta_proto_msgTypes[143]
+	mi := &file_meta_metapb_meta_proto_msgTypes[146]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11229,7 +11444,7 @@ func (x *RemoveServersReply) String() string {
 func (*RemoveServersReply) ProtoMessage() {}
 
 func (x *RemoveServersReply) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_metapb_meta_proto_msgTypes[143]
+	mi := &file_meta_metapb_meta_proto_msgTypes[146]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11242,7 +11457,7 @@ func (x *RemoveServersReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RemoveServersReply.ProtoReflect.Descriptor instead.
 func (*RemoveServersReply) Descriptor() ([]byte, []int) {
-	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{143}
+	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{146}
 }
 
 func (x *RemoveServersReply) GetServers() []*Removal {
@@ -11272,7 +11487,7 @@ type Removal struct {
 
 func (x *Removal) Reset() {
 	*x = Removal{}
-	mi := &file_meta_metapb_meta_proto_msgTypes[144]
+	mi := &file_meta_metapb_meta_proto_msgTypes[147]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11284,7 +11499,7 @@ func (x *Removal) String() string {
 func (*Removal) ProtoMessage() {}
 
 func (x *Removal) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_metapb_meta_proto_msgTypes[144]
+	mi := &file_meta_metapb_meta_proto_msgTypes[147]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11297,7 +11512,7 @@ func (x *Removal) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Removal.ProtoReflect.Descriptor instead.
 func (*Removal) Descriptor() ([]byte, []int) {
-	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{144}
+	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{147}
 }
 
 func (x *Removal) GetId() uint32 {
@@ -11347,7 +11562,7 @@ type StartingRequest struct {
 
 func (x *StartingRequest) Reset() {
 	*x = StartingRequest{}
-	mi := &file_meta_metapb_meta_proto_msgTypes[145]
+	mi := &file_meta_metapb_meta_proto_msgTypes[148]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11359,7 +11574,7 @@ func (x *StartingRequest) String() string {
 func (*StartingRequest) ProtoMessage() {}
 
 func (x *StartingRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_metapb_meta_proto_msgTypes[145]
+	mi := &file_meta_metapb_meta_proto_msgTypes[148]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11372,7 +11587,7 @@ func (x *StartingRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StartingRequest.ProtoReflect.Descriptor instead.
 func (*StartingRequest) Descriptor() ([]byte, []int) {
-	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{145}
+	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{148}
 }
 
 func (x *StartingRequest) GetId() uint32 {
@@ -11411,7 +11626,7 @@ type StartingReply struct {
 
 func (x *StartingReply) Reset() {
 	*x = StartingReply{}
-	mi := &file_meta_metapb_meta_proto_msgTypes[146]
+	mi := &file_meta_metapb_meta_proto_msgTypes[149]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11423,7 +11638,7 @@ func (x *StartingReply) String() string {
 func (*StartingReply) ProtoMessage() {}
 
 func (x *StartingReply) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_metapb_meta_proto_msgTypes[146]
+	mi := &file_meta_metapb_meta_proto_msgTypes[149]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11436,7 +11651,7 @@ func (x *StartingReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StartingReply.ProtoReflect.Descriptor instead.
 func (*StartingReply) Descriptor() ([]byte, []int) {
-	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{146}
+	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{149}
 }
 
 // DiskFault is why a chunk server stays detached.
@@ -11450,7 +11665,7 @@ type DiskFault struct {
 
 func (x *DiskFault) Reset() {
 	*x = DiskFault{}
-	mi := &file_meta_metapb_meta_proto_msgTypes[147]
+	mi := &file_meta_metapb_meta_proto_msgTypes[150]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11462,7 +11677,7 @@ func (x *DiskFault) String() string {
 func (*DiskFault) ProtoMessage() {}
 
 func (x *DiskFault) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_metapb_meta_proto_msgTypes[147]
+	mi := &file_meta_metapb_meta_proto_msgTypes[150]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11475,7 +11690,7 @@ func (x *DiskFault) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DiskFault.ProtoReflect.Descriptor instead.
 func (*DiskFault) Descriptor() ([]byte, []int) {
-	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{147}
+	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{150}
 }
 
 func (x *DiskFault) GetReason() string {
@@ -11511,7 +11726,7 @@ type FromServer struct {
 
 func (x *FromServer) Reset() {
 	*x = FromServer{}
-	mi := &file_meta_metapb_meta_proto_msgTypes[148]
+	mi := &file_meta_metapb_meta_proto_msgTypes[151]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11523,7 +11738,7 @@ func (x *FromServer) String() string {
 func (*FromServer) ProtoMessage() {}
 
 func (x *FromServer) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_metapb_meta_proto_msgTypes[148]
+	mi := &file_meta_metapb_meta_proto_msgTypes[151]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11536,7 +11751,7 @@ func (x *FromServer) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FromServer.ProtoReflect.Descriptor instead.
 func (*FromServer) Descriptor() ([]byte, []int) {
-	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{148}
+	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{151}
 }
 
 func (x *FromServer) GetMessage() isFromServer_Message {
@@ -11680,7 +11895,7 @@ type Question struct {
 
 func (x *Question) Reset() {
 	*x = Question{}
-	mi := &file_meta_metapb_meta_proto_msgTypes[149]
+	mi := &file_meta_metapb_meta_proto_msgTypes[152]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11692,7 +11907,7 @@ func (x *Question) String() string {
 func (*Question) ProtoMessage() {}
 
 func (x *Question) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_metapb_meta_proto_msgTypes[149]
+	mi := &file_meta_metapb_meta_proto_msgTypes[152]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11705,7 +11920,7 @@ func (x *Question) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Question.ProtoReflect.Descriptor instead.
 func (*Question) Descriptor() ([]byte, []int) {
-	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{149}
+	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{152}
 }
 
 func (x *Question) GetNumber() uint64 {
@@ -11737,7 +11952,7 @@ type Register struct {
 
 func (x *Register) Reset() {
 	*x = Register{}
-	mi := &file_meta_metapb_meta_proto_msgTypes[150]
+	mi := &file_meta_metapb_meta_proto_msgTypes[153]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11749,7 +11964,7 @@ func (x *Register) String() string {
 func (*Register) ProtoMessage() {}
 
 func (x *Register) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_metapb_meta_proto_msgTypes[150]
+	mi := &file_meta_metapb_meta_proto_msgTypes[153]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11762,7 +11977,7 @@ func (x *Register) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Register.ProtoReflect.Descriptor instead.
 func (*Register) Descriptor() ([]byte, []int) {
-	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{150}
+	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{153}
 }
 
 func (x *Register) GetId() uint32 {
@@ -11883,7 +12098,7 @@ type Generation struct {
 
 func (x *Generation) Reset() {
 	*x = Generation{}
-	mi := &file_meta_metapb_meta_proto_msgTypes[151]
+	mi := &file_meta_metapb_meta_proto_msgTypes[154]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11895,7 +12110,7 @@ func (x *Generation) String() string {
 func (*Generation) ProtoMessage() {}
 
 func (x *Generation) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_metapb_meta_proto_msgTypes[151]
+	mi := &file_meta_metapb_meta_proto_msgTypes[154]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11908,7 +12123,7 @@ func (x *Generation) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Generation.ProtoReflect.Descriptor instead.
 func (*Generation) Descriptor() ([]byte, []int) {
-	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{151}
+	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{154}
 }
 
 func (x *Generation) GetToken() uint64 {
@@ -11999,7 +12214,7 @@ type InventoryPage struct {
 
 func (x *InventoryPage) Reset() {
 	*x = InventoryPage{}
-	mi := &file_meta_metapb_meta_proto_msgTypes[152]
+	mi := &file_meta_metapb_meta_proto_msgTypes[155]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12011,7 +12226,7 @@ func (x *InventoryPage) String() string {
 func (*InventoryPage) ProtoMessage() {}
 
 func (x *InventoryPage) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_metapb_meta_proto_msgTypes[152]
+	mi := &file_meta_metapb_meta_proto_msgTypes[155]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12024,7 +12239,7 @@ func (x *InventoryPage) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use InventoryPage.ProtoReflect.Descriptor instead.
 func (*InventoryPage) Descriptor() ([]byte, []int) {
-	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{152}
+	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{155}
 }
 
 func (x *InventoryPage) GetReplicas() []*Replica {
@@ -12067,7 +12282,7 @@ type Replica struct {
 
 func (x *Replica) Reset() {
 	*x = Replica{}
-	mi := &file_meta_metapb_meta_proto_msgTypes[153]
+	mi := &file_meta_metapb_meta_proto_msgTypes[156]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12079,7 +12294,7 @@ func (x *Replica) String() string {
 func (*Replica) ProtoMessage() {}
 
 func (x *Replica) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_metapb_meta_proto_msgTypes[153]
+	mi := &file_meta_metapb_meta_proto_msgTypes[156]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12092,7 +12307,7 @@ func (x *Replica) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Replica.ProtoReflect.Descriptor instead.
 func (*Replica) Descriptor() ([]byte, []int) {
-	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{153}
+	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{156}
 }
 
 func (x *Replica) GetFile() uint64 {
@@ -12202,7 +12417,7 @@ type Heartbeat struct {
 
 func (x *Heartbeat) Reset() {
 	*x = Heartbeat{}
-	mi := &file_meta_metapb_meta_proto_msgTypes[154]
+	mi := &file_meta_metapb_meta_proto_msgTypes[157]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12214,7 +12429,7 @@ func (x *Heartbeat) String() string {
 func (*Heartbeat) ProtoMessage() {}
 
 func (x *Heartbeat) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_metapb_meta_proto_msgTypes[154]
+	mi := &file_meta_metapb_meta_proto_msgTypes[157]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12227,7 +12442,7 @@ func (x *Heartbeat) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Heartbeat.ProtoReflect.Descriptor instead.
 func (*Heartbeat) Descriptor() ([]byte, []int) {
-	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{154}
+	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{157}
 }
 
 func (x *Heartbeat) GetSpaceTotal() uint64 {
@@ -12395,7 +12610,7 @@ type Scrubbed struct {
 
 func (x *Scrubbed) Reset() {
 	*x = Scrubbed{}
-	mi := &file_meta_metapb_meta_proto_msgTypes[155]
+	mi := &file_meta_metapb_meta_proto_msgTypes[158]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12407,7 +12622,7 @@ func (x *Scrubbed) String() string {
 func (*Scrubbed) ProtoMessage() {}
 
 func (x *Scrubbed) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_metapb_meta_proto_msgTypes[155]
+	mi := &file_meta_metapb_meta_proto_msgTypes[158]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12420,7 +12635,7 @@ func (x *Scrubbed) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Scrubbed.ProtoReflect.Descriptor instead.
 func (*Scrubbed) Descriptor() ([]byte, []int) {
-	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{155}
+	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{158}
 }
 
 func (x *Scrubbed) GetTotal() *Scrubbing {
@@ -12448,7 +12663,7 @@ type FileDates struct {
 
 func (x *FileDates) Reset() {
 	*x = FileDates{}
-	mi := &file_meta_metapb_meta_proto_msgTypes[156]
+	mi := &file_meta_metapb_meta_proto_msgTypes[159]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12460,7 +12675,7 @@ func (x *FileDates) String() string {
 func (*FileDates) ProtoMessage() {}
 
 func (x *FileDates) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_metapb_meta_proto_msgTypes[156]
+	mi := &file_meta_metapb_meta_proto_msgTypes[159]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12473,7 +12688,7 @@ func (x *FileDates) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FileDates.ProtoReflect.Descriptor instead.
 func (*FileDates) Descriptor() ([]byte, []int) {
-	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{156}
+	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{159}
 }
 
 func (x *FileDates) GetFile() uint64 {
@@ -12511,7 +12726,7 @@ type BadReplicas struct {
 
 func (x *BadReplicas) Reset() {
 	*x = BadReplicas{}
-	mi := &file_meta_metapb_meta_proto_msgTypes[157]
+	mi := &file_meta_metapb_meta_proto_msgTypes[160]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12523,7 +12738,7 @@ func (x *BadReplicas) String() string {
 func (*BadReplicas) ProtoMessage() {}
 
 func (x *BadReplicas) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_metapb_meta_proto_msgTypes[157]
+	mi := &file_meta_metapb_meta_proto_msgTypes[160]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12536,7 +12751,7 @@ func (x *BadReplicas) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BadReplicas.ProtoReflect.Descriptor instead.
 func (*BadReplicas) Descriptor() ([]byte, []int) {
-	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{157}
+	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{160}
 }
 
 func (x *BadReplicas) GetFile() uint64 {
@@ -12594,7 +12809,7 @@ type ToServer struct {
 
 func (x *ToServer) Reset() {
 	*x = ToServer{}
-	mi := &file_meta_metapb_meta_proto_msgTypes[158]
+	mi := &file_meta_metapb_meta_proto_msgTypes[161]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12606,7 +12821,7 @@ func (x *ToServer) String() string {
 func (*ToServer) ProtoMessage() {}
 
 func (x *ToServer) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_metapb_meta_proto_msgTypes[158]
+	mi := &file_meta_metapb_meta_proto_msgTypes[161]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12619,7 +12834,7 @@ func (x *ToServer) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ToServer.ProtoReflect.Descriptor instead.
 func (*ToServer) Descriptor() ([]byte, []int) {
-	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{158}
+	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{161}
 }
 
 func (x *ToServer) GetMessage() isToServer_Message {
@@ -12728,7 +12943,7 @@ type Duplicate struct {
 
 func (x *Duplicate) Reset() {
 	*x = Duplicate{}
-	mi := &file_meta_metapb_meta_proto_msgTypes[159]
+	mi := &file_meta_metapb_meta_proto_msgTypes[162]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12740,7 +12955,7 @@ func (x *Duplicate) String() string {
 func (*Duplicate) ProtoMessage() {}
 
 func (x *Duplicate) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_metapb_meta_proto_msgTypes[159]
+	mi := &file_meta_metapb_meta_proto_msgTypes[162]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12753,7 +12968,7 @@ func (x *Duplicate) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Duplicate.ProtoReflect.Descriptor instead.
 func (*Duplicate) Descriptor() ([]byte, []int) {
-	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{159}
+	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{162}
 }
 
 func (x *Duplicate) GetHost() string {
@@ -12811,7 +13026,7 @@ type Position struct {
 
 func (x *Position) Reset() {
 	*x = Position{}
-	mi := &file_meta_metapb_meta_proto_msgTypes[160]
+	mi := &file_meta_metapb_meta_proto_msgTypes[163]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12823,7 +13038,7 @@ func (x *Position) String() string {
 func (*Position) ProtoMessage() {}
 
 func (x *Position) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_metapb_meta_proto_msgTypes[160]
+	mi := &file_meta_metapb_meta_proto_msgTypes[163]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12836,7 +13051,7 @@ func (x *Position) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Position.ProtoReflect.Descriptor instead.
 func (*Position) Descriptor() ([]byte, []int) {
-	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{160}
+	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{163}
 }
 
 func (x *Position) GetGeneration() uint64 {
@@ -12885,7 +13100,7 @@ type Admission struct {
 
 func (x *Admission) Reset() {
 	*x = Admission{}
-	mi := &file_meta_metapb_meta_proto_msgTypes[161]
+	mi := &file_meta_metapb_meta_proto_msgTypes[164]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12897,7 +13112,7 @@ func (x *Admission) String() string {
 func (*Admission) ProtoMessage() {}
 
 func (x *Admission) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_metapb_meta_proto_msgTypes[161]
+	mi := &file_meta_metapb_meta_proto_msgTypes[164]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12910,7 +13125,7 @@ func (x *Admission) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Admission.ProtoReflect.Descriptor instead.
 func (*Admission) Descriptor() ([]byte, []int) {
-	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{161}
+	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{164}
 }
 
 func (x *Admission) GetMembers() []*ChunkAt {
@@ -12981,7 +13196,7 @@ type ChunkAt struct {
 
 func (x *ChunkAt) Reset() {
 	*x = ChunkAt{}
-	mi := &file_meta_metapb_meta_proto_msgTypes[162]
+	mi := &file_meta_metapb_meta_proto_msgTypes[165]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12993,7 +13208,7 @@ func (x *ChunkAt) String() string {
 func (*ChunkAt) ProtoMessage() {}
 
 func (x *ChunkAt) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_metapb_meta_proto_msgTypes[162]
+	mi := &file_meta_metapb_meta_proto_msgTypes[165]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -13006,7 +13221,7 @@ func (x *ChunkAt) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ChunkAt.ProtoReflect.Descriptor instead.
 func (*ChunkAt) Descriptor() ([]byte, []int) {
-	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{162}
+	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{165}
 }
 
 func (x *ChunkAt) GetFile() uint64 {
@@ -13065,7 +13280,7 @@ type Command struct {
 
 func (x *Command) Reset() {
 	*x = Command{}
-	mi := &file_meta_metapb_meta_proto_msgTypes[163]
+	mi := &file_meta_metapb_meta_proto_msgTypes[166]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -13077,7 +13292,7 @@ func (x *Command) String() string {
 func (*Command) ProtoMessage() {}
 
 func (x *Command) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_metapb_meta_proto_msgTypes[163]
+	mi := &file_meta_metapb_meta_proto_msgTypes[166]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -13090,7 +13305,7 @@ func (x *Command) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Command.ProtoReflect.Descriptor instead.
 func (*Command) Descriptor() ([]byte, []int) {
-	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{163}
+	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{166}
 }
 
 func (x *Command) GetId() uint64 {
@@ -13360,7 +13575,7 @@ type Prepare struct {
 
 func (x *Prepare) Reset() {
 	*x = Prepare{}
-	mi := &file_meta_metapb_meta_proto_msgTypes[164]
+	mi := &file_meta_metapb_meta_proto_msgTypes[167]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -13372,7 +13587,7 @@ func (x *Prepare) String() string {
 func (*Prepare) ProtoMessage() {}
 
 func (x *Prepare) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_metapb_meta_proto_msgTypes[164]
+	mi := &file_meta_metapb_meta_proto_msgTypes[167]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -13385,7 +13600,7 @@ func (x *Prepare) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Prepare.ProtoReflect.Descriptor instead.
 func (*Prepare) Descriptor() ([]byte, []int) {
-	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{164}
+	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{167}
 }
 
 func (x *Prepare) GetChunks() []*PrepareChunk {
@@ -13413,7 +13628,7 @@ type PrepareChunk struct {
 
 func (x *PrepareChunk) Reset() {
 	*x = PrepareChunk{}
-	mi := &file_meta_metapb_meta_proto_msgTypes[165]
+	mi := &file_meta_metapb_meta_proto_msgTypes[168]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -13425,7 +13640,7 @@ func (x *PrepareChunk) String() string {
 func (*PrepareChunk) ProtoMessage() {}
 
 func (x *PrepareChunk) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_metapb_meta_proto_msgTypes[165]
+	mi := &file_meta_metapb_meta_proto_msgTypes[168]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -13438,7 +13653,7 @@ func (x *PrepareChunk) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PrepareChunk.ProtoReflect.Descriptor instead.
 func (*PrepareChunk) Descriptor() ([]byte, []int) {
-	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{165}
+	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{168}
 }
 
 func (x *PrepareChunk) GetFile() uint64 {
@@ -13520,7 +13735,7 @@ type BumpVersions struct {
 
 func (x *BumpVersions) Reset() {
 	*x = BumpVersions{}
-	mi := &file_meta_metapb_meta_proto_msgTypes[166]
+	mi := &file_meta_metapb_meta_proto_msgTypes[169]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -13532,7 +13747,7 @@ func (x *BumpVersions) String() string {
 func (*BumpVersions) ProtoMessage() {}
 
 func (x *BumpVersions) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_metapb_meta_proto_msgTypes[166]
+	mi := &file_meta_metapb_meta_proto_msgTypes[169]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -13545,7 +13760,7 @@ func (x *BumpVersions) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BumpVersions.ProtoReflect.Descriptor instead.
 func (*BumpVersions) Descriptor() ([]byte, []int) {
-	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{166}
+	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{169}
 }
 
 func (x *BumpVersions) GetChunks() []*ChunkAt {
@@ -13564,7 +13779,7 @@ type Demote struct {
 
 func (x *Demote) Reset() {
 	*x = Demote{}
-	mi := &file_meta_metapb_meta_proto_msgTypes[167]
+	mi := &file_meta_metapb_meta_proto_msgTypes[170]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -13576,7 +13791,7 @@ func (x *Demote) String() string {
 func (*Demote) ProtoMessage() {}
 
 func (x *Demote) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_metapb_meta_proto_msgTypes[167]
+	mi := &file_meta_metapb_meta_proto_msgTypes[170]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -13589,7 +13804,7 @@ func (x *Demote) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Demote.ProtoReflect.Descriptor instead.
 func (*Demote) Descriptor() ([]byte, []int) {
-	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{167}
+	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{170}
 }
 
 func (x *Demote) GetChunks() []*ChunkAt {
@@ -13608,7 +13823,7 @@ type Remove struct {
 
 func (x *Remove) Reset() {
 	*x = Remove{}
-	mi := &file_meta_metapb_meta_proto_msgTypes[168]
+	mi := &file_meta_metapb_meta_proto_msgTypes[171]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -13620,7 +13835,7 @@ func (x *Remove) String() string {
 func (*Remove) ProtoMessage() {}
 
 func (x *Remove) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_metapb_meta_proto_msgTypes[168]
+	mi := &file_meta_metapb_meta_proto_msgTypes[171]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -13633,7 +13848,7 @@ func (x *Remove) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Remove.ProtoReflect.Descriptor instead.
 func (*Remove) Descriptor() ([]byte, []int) {
-	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{168}
+	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{171}
 }
 
 func (x *Remove) GetChunks() []*ChunkAt {
@@ -13663,7 +13878,7 @@ type Pull struct {
 
 func (x *Pull) Reset() {
 	*x = Pull{}
-	mi := &file_meta_metapb_meta_proto_msgTypes[169]
+	mi := &file_meta_metapb_meta_proto_msgTypes[172]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -13675,7 +13890,7 @@ func (x *Pull) String() string {
 func (*Pull) ProtoMessage() {}
 
 func (x *Pull) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_metapb_meta_proto_msgTypes[169]
+	mi := &file_meta_metapb_meta_proto_msgTypes[172]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -13688,7 +13903,7 @@ func (x *Pull) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Pull.ProtoReflect.Descriptor instead.
 func (*Pull) Descriptor() ([]byte, []int) {
-	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{169}
+	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{172}
 }
 
 func (x *Pull) GetChunk() *ChunkAt {
@@ -13770,7 +13985,7 @@ type CancelPull struct {
 
 func (x *CancelPull) Reset() {
 	*x = CancelPull{}
-	mi := &file_meta_metapb_meta_proto_msgTypes[170]
+	mi := &file_meta_metapb_meta_proto_msgTypes[173]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -13782,7 +13997,7 @@ func (x *CancelPull) String() string {
 func (*CancelPull) ProtoMessage() {}
 
 func (x *CancelPull) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_metapb_meta_proto_msgTypes[170]
+	mi := &file_meta_metapb_meta_proto_msgTypes[173]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -13795,7 +14010,7 @@ func (x *CancelPull) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CancelPull.ProtoReflect.Descriptor instead.
 func (*CancelPull) Descriptor() ([]byte, []int) {
-	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{170}
+	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{173}
 }
 
 func (x *CancelPull) GetChunk() *ChunkAt {
@@ -13814,7 +14029,7 @@ type Promote struct {
 
 func (x *Promote) Reset() {
 	*x = Promote{}
-	mi := &file_meta_metapb_meta_proto_msgTypes[171]
+	mi := &file_meta_metapb_meta_proto_msgTypes[174]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -13826,7 +14041,7 @@ func (x *Promote) String() string {
 func (*Promote) ProtoMessage() {}
 
 func (x *Promote) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_metapb_meta_proto_msgTypes[171]
+	mi := &file_meta_metapb_meta_proto_msgTypes[174]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -13839,7 +14054,7 @@ func (x *Promote) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Promote.ProtoReflect.Descriptor instead.
 func (*Promote) Descriptor() ([]byte, []int) {
-	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{171}
+	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{174}
 }
 
 func (x *Promote) GetChunks() []*ChunkAt {
@@ -13875,7 +14090,7 @@ type ClearUnverified struct {
 
 func (x *ClearUnverified) Reset() {
 	*x = ClearUnverified{}
-	mi := &file_meta_metapb_meta_proto_msgTypes[172]
+	mi := &file_meta_metapb_meta_proto_msgTypes[175]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -13887,7 +14102,7 @@ func (x *ClearUnverified) String() string {
 func (*ClearUnverified) ProtoMessage() {}
 
 func (x *ClearUnverified) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_metapb_meta_proto_msgTypes[172]
+	mi := &file_meta_metapb_meta_proto_msgTypes[175]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -13900,7 +14115,7 @@ func (x *ClearUnverified) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ClearUnverified.ProtoReflect.Descriptor instead.
 func (*ClearUnverified) Descriptor() ([]byte, []int) {
-	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{172}
+	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{175}
 }
 
 func (x *ClearUnverified) GetChunk() *ChunkAt {
@@ -13984,7 +14199,7 @@ type AllowFlush struct {
 
 func (x *AllowFlush) Reset() {
 	*x = AllowFlush{}
-	mi := &file_meta_metapb_meta_proto_msgTypes[173]
+	mi := &file_meta_metapb_meta_proto_msgTypes[176]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -13996,7 +14211,7 @@ func (x *AllowFlush) String() string {
 func (*AllowFlush) ProtoMessage() {}
 
 func (x *AllowFlush) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_metapb_meta_proto_msgTypes[173]
+	mi := &file_meta_metapb_meta_proto_msgTypes[176]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -14009,7 +14224,7 @@ func (x *AllowFlush) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AllowFlush.ProtoReflect.Descriptor instead.
 func (*AllowFlush) Descriptor() ([]byte, []int) {
-	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{173}
+	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{176}
 }
 
 func (x *AllowFlush) GetLost() []*ChunkAt {
@@ -14039,7 +14254,7 @@ type Verify struct {
 
 func (x *Verify) Reset() {
 	*x = Verify{}
-	mi := &file_meta_metapb_meta_proto_msgTypes[174]
+	mi := &file_meta_metapb_meta_proto_msgTypes[177]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -14051,7 +14266,7 @@ func (x *Verify) String() string {
 func (*Verify) ProtoMessage() {}
 
 func (x *Verify) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_metapb_meta_proto_msgTypes[174]
+	mi := &file_meta_metapb_meta_proto_msgTypes[177]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -14064,7 +14279,7 @@ func (x *Verify) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Verify.ProtoReflect.Descriptor instead.
 func (*Verify) Descriptor() ([]byte, []int) {
-	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{174}
+	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{177}
 }
 
 func (x *Verify) GetChunks() []*ChunkAt {
@@ -14104,7 +14319,7 @@ type Mend struct {
 
 func (x *Mend) Reset() {
 	*x = Mend{}
-	mi := &file_meta_metapb_meta_proto_msgTypes[175]
+	mi := &file_meta_metapb_meta_proto_msgTypes[178]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -14116,7 +14331,7 @@ func (x *Mend) String() string {
 func (*Mend) ProtoMessage() {}
 
 func (x *Mend) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_metapb_meta_proto_msgTypes[175]
+	mi := &file_meta_metapb_meta_proto_msgTypes[178]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -14129,7 +14344,7 @@ func (x *Mend) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Mend.ProtoReflect.Descriptor instead.
 func (*Mend) Descriptor() ([]byte, []int) {
-	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{175}
+	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{178}
 }
 
 func (x *Mend) GetChunk() *ChunkAt {
@@ -14183,7 +14398,7 @@ type Merge struct {
 
 func (x *Merge) Reset() {
 	*x = Merge{}
-	mi := &file_meta_metapb_meta_proto_msgTypes[176]
+	mi := &file_meta_metapb_meta_proto_msgTypes[179]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -14195,7 +14410,7 @@ func (x *Merge) String() string {
 func (*Merge) ProtoMessage() {}
 
 func (x *Merge) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_metapb_meta_proto_msgTypes[176]
+	mi := &file_meta_metapb_meta_proto_msgTypes[179]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -14208,7 +14423,7 @@ func (x *Merge) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Merge.ProtoReflect.Descriptor instead.
 func (*Merge) Descriptor() ([]byte, []int) {
-	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{176}
+	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{179}
 }
 
 func (x *Merge) GetFile() uint64 {
@@ -14264,7 +14479,7 @@ type Result struct {
 
 func (x *Result) Reset() {
 	*x = Result{}
-	mi := &file_meta_metapb_meta_proto_msgTypes[177]
+	mi := &file_meta_metapb_meta_proto_msgTypes[180]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -14276,7 +14491,7 @@ func (x *Result) String() string {
 func (*Result) ProtoMessage() {}
 
 func (x *Result) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_metapb_meta_proto_msgTypes[177]
+	mi := &file_meta_metapb_meta_proto_msgTypes[180]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -14289,7 +14504,7 @@ func (x *Result) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Result.ProtoReflect.Descriptor instead.
 func (*Result) Descriptor() ([]byte, []int) {
-	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{177}
+	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{180}
 }
 
 func (x *Result) GetId() uint64 {
@@ -14367,7 +14582,7 @@ type Progress struct {
 
 func (x *Progress) Reset() {
 	*x = Progress{}
-	mi := &file_meta_metapb_meta_proto_msgTypes[178]
+	mi := &file_meta_metapb_meta_proto_msgTypes[181]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -14379,7 +14594,7 @@ func (x *Progress) String() string {
 func (*Progress) ProtoMessage() {}
 
 func (x *Progress) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_metapb_meta_proto_msgTypes[178]
+	mi := &file_meta_metapb_meta_proto_msgTypes[181]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -14392,7 +14607,7 @@ func (x *Progress) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Progress.ProtoReflect.Descriptor instead.
 func (*Progress) Descriptor() ([]byte, []int) {
-	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{178}
+	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{181}
 }
 
 func (x *Progress) GetId() uint64 {
@@ -15407,15 +15622,33 @@ const file_meta_metapb_meta_proto_rawDesc = "" +
 	"\x06export\x18\x01 \x01(\v2\x18.pstorage.meta.v1.ExportR\x06export\")\n" +
 	"\x13DeleteExportRequest\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\"\x13\n" +
-	"\x11DeleteExportReply\"j\n" +
+	"\x11DeleteExportReply\"\x9e\x01\n" +
 	"\n" +
 	"NbdBinding\x12\x16\n" +
 	"\x06export\x18\x01 \x01(\tR\x06export\x12\x16\n" +
 	"\x06client\x18\x02 \x01(\tR\x06client\x12\x16\n" +
 	"\x06volume\x18\x03 \x01(\tR\x06volume\x12\x14\n" +
-	"\x05owner\x18\x04 \x01(\x06R\x05owner\"0\n" +
+	"\x05owner\x18\x04 \x01(\x06R\x05owner\x12\x12\n" +
+	"\x04find\x18\x05 \x01(\bR\x04find\x12\x1e\n" +
+	"\n" +
+	"invalidate\x18\x06 \x01(\bR\n" +
+	"invalidate\"d\n" +
 	"\x12BindNbdClientReply\x12\x1a\n" +
-	"\brecorded\x18\x01 \x01(\tR\brecorded\"\x16\n" +
+	"\brecorded\x18\x01 \x01(\tR\brecorded\x12\x14\n" +
+	"\x05owner\x18\x02 \x01(\x06R\x05owner\x12\x1c\n" +
+	"\tunchanged\x18\x03 \x01(\bR\tunchanged\"=\n" +
+	"\x11ListClaimsRequest\x12\x12\n" +
+	"\x04path\x18\x01 \x01(\tR\x04path\x12\x14\n" +
+	"\x05names\x18\x02 \x03(\tR\x05names\"\x8d\x01\n" +
+	"\x05Claim\x12\x12\n" +
+	"\x04name\x18\x01 \x01(\tR\x04name\x12\x16\n" +
+	"\x06client\x18\x02 \x01(\tR\x06client\x12\x14\n" +
+	"\x05owner\x18\x03 \x01(\x06R\x05owner\x12\x12\n" +
+	"\x04path\x18\x04 \x01(\tR\x04path\x12\x14\n" +
+	"\x05stale\x18\x05 \x01(\bR\x05stale\x12\x18\n" +
+	"\arefused\x18\x06 \x01(\bR\arefused\"9\n" +
+	"\x06Claims\x12/\n" +
+	"\x06claims\x18\x01 \x03(\v2\x17.pstorage.meta.v1.ClaimR\x06claims\"\x16\n" +
 	"\x14UnbindNbdClientReply\"X\n" +
 	"\x12ListExportsRequest\x12!\n" +
 	"\fmasked_disks\x18\x01 \x01(\bR\vmaskedDisks\x12\x1f\n" +
@@ -15739,7 +15972,7 @@ const file_meta_metapb_meta_proto_rawDesc = "" +
 	"doneBlocks\x12\x1f\n" +
 	"\vmoved_bytes\x18\x03 \x01(\x04R\n" +
 	"movedBytes\x12\x16\n" +
-	"\x06pulled\x18\x04 \x01(\bR\x06pulled2\xc9$\n" +
+	"\x06pulled\x18\x04 \x01(\bR\x06pulled2\xe7%\n" +
 	"\x04Meta\x12E\n" +
 	"\x06Create\x12\x1f.pstorage.meta.v1.CreateRequest\x1a\x1a.pstorage.meta.v1.FileInfo\x12H\n" +
 	"\x06Remove\x12\x1f.pstorage.meta.v1.RemoveRequest\x1a\x1d.pstorage.meta.v1.RemoveReply\x12B\n" +
@@ -15783,7 +16016,10 @@ const file_meta_metapb_meta_proto_rawDesc = "" +
 	"\vListExports\x12$.pstorage.meta.v1.ListExportsRequest\x1a\".pstorage.meta.v1.ListExportsReply\x12S\n" +
 	"\rBindNbdClient\x12\x1c.pstorage.meta.v1.NbdBinding\x1a$.pstorage.meta.v1.BindNbdClientReply\x12W\n" +
 	"\x0fUnbindNbdClient\x12\x1c.pstorage.meta.v1.NbdBinding\x1a&.pstorage.meta.v1.UnbindNbdClientReply\x12X\n" +
-	"\x10UnblockNbdClient\x12\x1c.pstorage.meta.v1.NbdBinding\x1a&.pstorage.meta.v1.UnbindNbdClientReply\x12Q\n" +
+	"\x10UnblockNbdClient\x12\x1c.pstorage.meta.v1.NbdBinding\x1a&.pstorage.meta.v1.UnbindNbdClientReply\x12K\n" +
+	"\n" +
+	"ListClaims\x12#.pstorage.meta.v1.ListClaimsRequest\x1a\x18.pstorage.meta.v1.Claims\x12O\n" +
+	"\vClearClaims\x12\x18.pstorage.meta.v1.Claims\x1a&.pstorage.meta.v1.UnbindNbdClientReply\x12Q\n" +
 	"\tSetConfig\x12\".pstorage.meta.v1.SetConfigRequest\x1a .pstorage.meta.v1.SetConfigReply\x12Z\n" +
 	"\fCreateServer\x12%.pstorage.meta.v1.CreateServerRequest\x1a#.pstorage.meta.v1.CreateServerReply\x12K\n" +
 	"\aMembers\x12 .pstorage.meta.v1.MembersRequest\x1a\x1e.pstorage.meta.v1.MembersReply\x12K\n" +
@@ -15820,7 +16056,7 @@ func file_meta_metapb_meta_proto_rawDescGZIP() []byte {
 }
 
 var file_meta_metapb_meta_proto_enumTypes = make([]protoimpl.EnumInfo, 5)
-var file_meta_metapb_meta_proto_msgTypes = make([]protoimpl.MessageInfo, 189)
+var file_meta_metapb_meta_proto_msgTypes = make([]protoimpl.MessageInfo, 192)
 var file_meta_metapb_meta_proto_goTypes = []any{
 	(FileInfo_CacheState)(0),         // 0: pstorage.meta.v1.FileInfo.CacheState
 	(Server_State)(0),                // 1: pstorage.meta.v1.Server.State
@@ -15962,76 +16198,79 @@ var file_meta_metapb_meta_proto_goTypes = []any{
 	(*DeleteExportReply)(nil),        // 137: pstorage.meta.v1.DeleteExportReply
 	(*NbdBinding)(nil),               // 138: pstorage.meta.v1.NbdBinding
 	(*BindNbdClientReply)(nil),       // 139: pstorage.meta.v1.BindNbdClientReply
-	(*UnbindNbdClientReply)(nil),     // 140: pstorage.meta.v1.UnbindNbdClientReply
-	(*ListExportsRequest)(nil),       // 141: pstorage.meta.v1.ListExportsRequest
-	(*ListExportsReply)(nil),         // 142: pstorage.meta.v1.ListExportsReply
-	(*SetConfigRequest)(nil),         // 143: pstorage.meta.v1.SetConfigRequest
-	(*SetConfigReply)(nil),           // 144: pstorage.meta.v1.SetConfigReply
-	(*CreateServerRequest)(nil),      // 145: pstorage.meta.v1.CreateServerRequest
-	(*CreateServerReply)(nil),        // 146: pstorage.meta.v1.CreateServerReply
-	(*RemoveServersRequest)(nil),     // 147: pstorage.meta.v1.RemoveServersRequest
-	(*RemoveServersReply)(nil),       // 148: pstorage.meta.v1.RemoveServersReply
-	(*Removal)(nil),                  // 149: pstorage.meta.v1.Removal
-	(*StartingRequest)(nil),          // 150: pstorage.meta.v1.StartingRequest
-	(*StartingReply)(nil),            // 151: pstorage.meta.v1.StartingReply
-	(*DiskFault)(nil),                // 152: pstorage.meta.v1.DiskFault
-	(*FromServer)(nil),               // 153: pstorage.meta.v1.FromServer
-	(*Question)(nil),                 // 154: pstorage.meta.v1.Question
-	(*Register)(nil),                 // 155: pstorage.meta.v1.Register
-	(*Generation)(nil),               // 156: pstorage.meta.v1.Generation
-	(*InventoryPage)(nil),            // 157: pstorage.meta.v1.InventoryPage
-	(*Replica)(nil),                  // 158: pstorage.meta.v1.Replica
-	(*Heartbeat)(nil),                // 159: pstorage.meta.v1.Heartbeat
-	(*Scrubbed)(nil),                 // 160: pstorage.meta.v1.Scrubbed
-	(*FileDates)(nil),                // 161: pstorage.meta.v1.FileDates
-	(*BadReplicas)(nil),              // 162: pstorage.meta.v1.BadReplicas
-	(*ToServer)(nil),                 // 163: pstorage.meta.v1.ToServer
-	(*Duplicate)(nil),                // 164: pstorage.meta.v1.Duplicate
-	(*Position)(nil),                 // 165: pstorage.meta.v1.Position
-	(*Admission)(nil),                // 166: pstorage.meta.v1.Admission
-	(*ChunkAt)(nil),                  // 167: pstorage.meta.v1.ChunkAt
-	(*Command)(nil),                  // 168: pstorage.meta.v1.Command
-	(*Prepare)(nil),                  // 169: pstorage.meta.v1.Prepare
-	(*PrepareChunk)(nil),             // 170: pstorage.meta.v1.PrepareChunk
-	(*BumpVersions)(nil),             // 171: pstorage.meta.v1.BumpVersions
-	(*Demote)(nil),                   // 172: pstorage.meta.v1.Demote
-	(*Remove)(nil),                   // 173: pstorage.meta.v1.Remove
-	(*Pull)(nil),                     // 174: pstorage.meta.v1.Pull
-	(*CancelPull)(nil),               // 175: pstorage.meta.v1.CancelPull
-	(*Promote)(nil),                  // 176: pstorage.meta.v1.Promote
-	(*ClearUnverified)(nil),          // 177: pstorage.meta.v1.ClearUnverified
-	(*AllowFlush)(nil),               // 178: pstorage.meta.v1.AllowFlush
-	(*Verify)(nil),                   // 179: pstorage.meta.v1.Verify
-	(*Mend)(nil),                     // 180: pstorage.meta.v1.Mend
-	(*Merge)(nil),                    // 181: pstorage.meta.v1.Merge
-	(*Result)(nil),                   // 182: pstorage.meta.v1.Result
-	(*Progress)(nil),                 // 183: pstorage.meta.v1.Progress
-	nil,                              // 184: pstorage.meta.v1.FileInfo.LabelsEntry
-	nil,                              // 185: pstorage.meta.v1.CreateRequest.LabelsEntry
-	nil,                              // 186: pstorage.meta.v1.SetLabelsRequest.SetEntry
-	nil,                              // 187: pstorage.meta.v1.Snapshot.LabelsEntry
-	nil,                              // 188: pstorage.meta.v1.SnapshotRequest.LabelsEntry
-	nil,                              // 189: pstorage.meta.v1.CloneRequest.LabelsEntry
-	nil,                              // 190: pstorage.meta.v1.StatusReply.ConfigEntry
-	nil,                              // 191: pstorage.meta.v1.SetConfigRequest.SetEntry
-	nil,                              // 192: pstorage.meta.v1.SetConfigReply.ConfigEntry
-	nil,                              // 193: pstorage.meta.v1.SetConfigReply.NotesEntry
-	(*Sharing)(nil),                  // 194: pstorage.meta.v1.Sharing
-	(*packpb.Status)(nil),            // 195: pstorage.pack.v1.Status
-	(packpb.Check)(0),                // 196: pstorage.pack.v1.Check
-	(*Disk)(nil),                     // 197: pstorage.meta.v1.Disk
-	(*Event)(nil),                    // 198: pstorage.meta.v1.Event
-	(*License)(nil),                  // 199: pstorage.meta.v1.License
-	(*FileRecord)(nil),               // 200: pstorage.meta.v1.FileRecord
-	(*packpb.Identity)(nil),          // 201: pstorage.pack.v1.Identity
-	(*scrubpb.Examine)(nil),          // 202: pstorage.scrub.v1.Examine
-	(*scrubpb.Rewrite)(nil),          // 203: pstorage.scrub.v1.Rewrite
-	(*packpb.Order)(nil),             // 204: pstorage.pack.v1.Order
-	(*scrubpb.Examined)(nil),         // 205: pstorage.scrub.v1.Examined
-	(*packpb.Outcome)(nil),           // 206: pstorage.pack.v1.Outcome
-	(*packpb.GetPackRequest)(nil),    // 207: pstorage.pack.v1.GetPackRequest
-	(*packpb.RecoverRequest)(nil),    // 208: pstorage.pack.v1.RecoverRequest
-	(*packpb.Located)(nil),           // 209: pstorage.pack.v1.Located
+	(*ListClaimsRequest)(nil),        // 140: pstorage.meta.v1.ListClaimsRequest
+	(*Claim)(nil),                    // 141: pstorage.meta.v1.Claim
+	(*Claims)(nil),                   // 142: pstorage.meta.v1.Claims
+	(*UnbindNbdClientReply)(nil),     // 143: pstorage.meta.v1.UnbindNbdClientReply
+	(*ListExportsRequest)(nil),       // 144: pstorage.meta.v1.ListExportsRequest
+	(*ListExportsReply)(nil),         // 145: pstorage.meta.v1.ListExportsReply
+	(*SetConfigRequest)(nil),         // 146: pstorage.meta.v1.SetConfigRequest
+	(*SetConfigReply)(nil),           // 147: pstorage.meta.v1.SetConfigReply
+	(*CreateServerRequest)(nil),      // 148: pstorage.meta.v1.CreateServerRequest
+	(*CreateServerReply)(nil),        // 149: pstorage.meta.v1.CreateServerReply
+	(*RemoveServersRequest)(nil),     // 150: pstorage.meta.v1.RemoveServersRequest
+	(*RemoveServersReply)(nil),       // 151: pstorage.meta.v1.RemoveServersReply
+	(*Removal)(nil),                  // 152: pstorage.meta.v1.Removal
+	(*StartingRequest)(nil),          // 153: pstorage.meta.v1.StartingRequest
+	(*StartingReply)(nil),            // 154: pstorage.meta.v1.StartingReply
+	(*DiskFault)(nil),                // 155: pstorage.meta.v1.DiskFault
+	(*FromServer)(nil),               // 156: pstorage.meta.v1.FromServer
+	(*Question)(nil),                 // 157: pstorage.meta.v1.Question
+	(*Register)(nil),                 // 158: pstorage.meta.v1.Register
+	(*Generation)(nil),               // 159: pstorage.meta.v1.Generation
+	(*InventoryPage)(nil),            // 160: pstorage.meta.v1.InventoryPage
+	(*Replica)(nil),                  // 161: pstorage.meta.v1.Replica
+	(*Heartbeat)(nil),                // 162: pstorage.meta.v1.Heartbeat
+	(*Scrubbed)(nil),                 // 163: pstorage.meta.v1.Scrubbed
+	(*FileDates)(nil),                // 164: pstorage.meta.v1.FileDates
+	(*BadReplicas)(nil),              // 165: pstorage.meta.v1.BadReplicas
+	(*ToServer)(nil),                 // 166: pstorage.meta.v1.ToServer
+	(*Duplicate)(nil),                // 167: pstorage.meta.v1.Duplicate
+	(*Position)(nil),                 // 168: pstorage.meta.v1.Position
+	(*Admission)(nil),                // 169: pstorage.meta.v1.Admission
+	(*ChunkAt)(nil),                  // 170: pstorage.meta.v1.ChunkAt
+	(*Command)(nil),                  // 171: pstorage.meta.v1.Command
+	(*Prepare)(nil),                  // 172: pstorage.meta.v1.Prepare
+	(*PrepareChunk)(nil),             // 173: pstorage.meta.v1.PrepareChunk
+	(*BumpVersions)(nil),             // 174: pstorage.meta.v1.BumpVersions
+	(*Demote)(nil),                   // 175: pstorage.meta.v1.Demote
+	(*Remove)(nil),                   // 176: pstorage.meta.v1.Remove
+	(*Pull)(nil),                     // 177: pstorage.meta.v1.Pull
+	(*CancelPull)(nil),               // 178: pstorage.meta.v1.CancelPull
+	(*Promote)(nil),                  // 179: pstorage.meta.v1.Promote
+	(*ClearUnverified)(nil),          // 180: pstorage.meta.v1.ClearUnverified
+	(*AllowFlush)(nil),               // 181: pstorage.meta.v1.AllowFlush
+	(*Verify)(nil),                   // 182: pstorage.meta.v1.Verify
+	(*Mend)(nil),                     // 183: pstorage.meta.v1.Mend
+	(*Merge)(nil),                    // 184: pstorage.meta.v1.Merge
+	(*Result)(nil),                   // 185: pstorage.meta.v1.Result
+	(*Progress)(nil),                 // 186: pstorage.meta.v1.Progress
+	nil,                              // 187: pstorage.meta.v1.FileInfo.LabelsEntry
+	nil,                              // 188: pstorage.meta.v1.CreateRequest.LabelsEntry
+	nil,                              // 189: pstorage.meta.v1.SetLabelsRequest.SetEntry
+	nil,                              // 190: pstorage.meta.v1.Snapshot.LabelsEntry
+	nil,                              // 191: pstorage.meta.v1.SnapshotRequest.LabelsEntry
+	nil,                              // 192: pstorage.meta.v1.CloneRequest.LabelsEntry
+	nil,                              // 193: pstorage.meta.v1.StatusReply.ConfigEntry
+	nil,                              // 194: pstorage.meta.v1.SetConfigRequest.SetEntry
+	nil,                              // 195: pstorage.meta.v1.SetConfigReply.ConfigEntry
+	nil,                              // 196: pstorage.meta.v1.SetConfigReply.NotesEntry
+	(*Sharing)(nil),                  // 197: pstorage.meta.v1.Sharing
+	(*packpb.Status)(nil),            // 198: pstorage.pack.v1.Status
+	(packpb.Check)(0),                // 199: pstorage.pack.v1.Check
+	(*Disk)(nil),                     // 200: pstorage.meta.v1.Disk
+	(*Event)(nil),                    // 201: pstorage.meta.v1.Event
+	(*License)(nil),                  // 202: pstorage.meta.v1.License
+	(*FileRecord)(nil),               // 203: pstorage.meta.v1.FileRecord
+	(*packpb.Identity)(nil),          // 204: pstorage.pack.v1.Identity
+	(*scrubpb.Examine)(nil),          // 205: pstorage.scrub.v1.Examine
+	(*scrubpb.Rewrite)(nil),          // 206: pstorage.scrub.v1.Rewrite
+	(*packpb.Order)(nil),             // 207: pstorage.pack.v1.Order
+	(*scrubpb.Examined)(nil),         // 208: pstorage.scrub.v1.Examined
+	(*packpb.Outcome)(nil),           // 209: pstorage.pack.v1.Outcome
+	(*packpb.GetPackRequest)(nil),    // 210: pstorage.pack.v1.GetPackRequest
+	(*packpb.RecoverRequest)(nil),    // 211: pstorage.pack.v1.RecoverRequest
+	(*packpb.Located)(nil),           // 212: pstorage.pack.v1.Located
 }
 var file_meta_metapb_meta_proto_depIdxs = []int32{
 	6,   // 0: pstorage.meta.v1.FileInfo.own:type_name -> pstorage.meta.v1.Attributes
@@ -16042,25 +16281,25 @@ var file_meta_metapb_meta_proto_depIdxs = []int32{
 	13,  // 5: pstorage.meta.v1.FileInfo.quotas:type_name -> pstorage.meta.v1.Quota
 	92,  // 6: pstorage.meta.v1.FileInfo.io:type_name -> pstorage.meta.v1.IO
 	105, // 7: pstorage.meta.v1.FileInfo.conditions:type_name -> pstorage.meta.v1.Condition
-	184, // 8: pstorage.meta.v1.FileInfo.labels:type_name -> pstorage.meta.v1.FileInfo.LabelsEntry
-	194, // 9: pstorage.meta.v1.FileInfo.sharing:type_name -> pstorage.meta.v1.Sharing
+	187, // 8: pstorage.meta.v1.FileInfo.labels:type_name -> pstorage.meta.v1.FileInfo.LabelsEntry
+	197, // 9: pstorage.meta.v1.FileInfo.sharing:type_name -> pstorage.meta.v1.Sharing
 	8,   // 10: pstorage.meta.v1.FileInfo.last_backup:type_name -> pstorage.meta.v1.LastBackup
-	195, // 11: pstorage.meta.v1.FileInfo.packing:type_name -> pstorage.pack.v1.Status
+	198, // 11: pstorage.meta.v1.FileInfo.packing:type_name -> pstorage.pack.v1.Status
 	0,   // 12: pstorage.meta.v1.FileInfo.cache_state:type_name -> pstorage.meta.v1.FileInfo.CacheState
 	11,  // 13: pstorage.meta.v1.SetScheduleRequest.schedule:type_name -> pstorage.meta.v1.Schedule
 	27,  // 14: pstorage.meta.v1.SetIncomingRequest.client:type_name -> pstorage.meta.v1.Client
 	10,  // 15: pstorage.meta.v1.SetIncomingRequest.incoming:type_name -> pstorage.meta.v1.Incoming
 	6,   // 16: pstorage.meta.v1.CreateRequest.attributes:type_name -> pstorage.meta.v1.Attributes
 	10,  // 17: pstorage.meta.v1.CreateRequest.incoming:type_name -> pstorage.meta.v1.Incoming
-	185, // 18: pstorage.meta.v1.CreateRequest.labels:type_name -> pstorage.meta.v1.CreateRequest.LabelsEntry
-	196, // 19: pstorage.meta.v1.CreateRequest.check:type_name -> pstorage.pack.v1.Check
-	186, // 20: pstorage.meta.v1.SetLabelsRequest.set:type_name -> pstorage.meta.v1.SetLabelsRequest.SetEntry
+	188, // 18: pstorage.meta.v1.CreateRequest.labels:type_name -> pstorage.meta.v1.CreateRequest.LabelsEntry
+	199, // 19: pstorage.meta.v1.CreateRequest.check:type_name -> pstorage.pack.v1.Check
+	189, // 20: pstorage.meta.v1.SetLabelsRequest.set:type_name -> pstorage.meta.v1.SetLabelsRequest.SetEntry
 	7,   // 21: pstorage.meta.v1.SetLabelsReply.file:type_name -> pstorage.meta.v1.FileInfo
 	62,  // 22: pstorage.meta.v1.SetLabelsReply.snapshot:type_name -> pstorage.meta.v1.Snapshot
 	19,  // 23: pstorage.meta.v1.ListRequest.labels:type_name -> pstorage.meta.v1.LabelSelector
 	7,   // 24: pstorage.meta.v1.ListReply.files:type_name -> pstorage.meta.v1.FileInfo
 	6,   // 25: pstorage.meta.v1.SetAttributesRequest.attributes:type_name -> pstorage.meta.v1.Attributes
-	196, // 26: pstorage.meta.v1.SetAttributesRequest.check:type_name -> pstorage.pack.v1.Check
+	199, // 26: pstorage.meta.v1.SetAttributesRequest.check:type_name -> pstorage.pack.v1.Check
 	27,  // 27: pstorage.meta.v1.OpenRequest.client:type_name -> pstorage.meta.v1.Client
 	7,   // 28: pstorage.meta.v1.Route.file:type_name -> pstorage.meta.v1.FileInfo
 	32,  // 29: pstorage.meta.v1.Route.protection:type_name -> pstorage.meta.v1.Protection
@@ -16068,7 +16307,7 @@ var file_meta_metapb_meta_proto_depIdxs = []int32{
 	33,  // 31: pstorage.meta.v1.OpenReply.servers:type_name -> pstorage.meta.v1.Server
 	1,   // 32: pstorage.meta.v1.Server.state:type_name -> pstorage.meta.v1.Server.State
 	35,  // 33: pstorage.meta.v1.Server.scrubbing:type_name -> pstorage.meta.v1.Scrubbing
-	164, // 34: pstorage.meta.v1.Server.duplicates:type_name -> pstorage.meta.v1.Duplicate
+	167, // 34: pstorage.meta.v1.Server.duplicates:type_name -> pstorage.meta.v1.Duplicate
 	34,  // 35: pstorage.meta.v1.Server.replay:type_name -> pstorage.meta.v1.Replay
 	93,  // 36: pstorage.meta.v1.Server.activity:type_name -> pstorage.meta.v1.Activity
 	92,  // 37: pstorage.meta.v1.Held.io:type_name -> pstorage.meta.v1.IO
@@ -16101,8 +16340,8 @@ var file_meta_metapb_meta_proto_depIdxs = []int32{
 	27,  // 64: pstorage.meta.v1.SpaceClaim.client:type_name -> pstorage.meta.v1.Client
 	59,  // 65: pstorage.meta.v1.SpaceDemand.volume:type_name -> pstorage.meta.v1.PlacementQuery
 	6,   // 66: pstorage.meta.v1.PlacementQuery.attributes:type_name -> pstorage.meta.v1.Attributes
-	187, // 67: pstorage.meta.v1.Snapshot.labels:type_name -> pstorage.meta.v1.Snapshot.LabelsEntry
-	188, // 68: pstorage.meta.v1.SnapshotRequest.labels:type_name -> pstorage.meta.v1.SnapshotRequest.LabelsEntry
+	190, // 67: pstorage.meta.v1.Snapshot.labels:type_name -> pstorage.meta.v1.Snapshot.LabelsEntry
+	191, // 68: pstorage.meta.v1.SnapshotRequest.labels:type_name -> pstorage.meta.v1.SnapshotRequest.LabelsEntry
 	62,  // 69: pstorage.meta.v1.SnapshotReply.snapshots:type_name -> pstorage.meta.v1.Snapshot
 	19,  // 70: pstorage.meta.v1.ListSnapshotsRequest.labels:type_name -> pstorage.meta.v1.LabelSelector
 	68,  // 71: pstorage.meta.v1.ListSnapshotsRequest.after:type_name -> pstorage.meta.v1.SnapshotPosition
@@ -16115,8 +16354,8 @@ var file_meta_metapb_meta_proto_depIdxs = []int32{
 	75,  // 78: pstorage.meta.v1.OpenSnapshotReply.limits:type_name -> pstorage.meta.v1.ReadLimits
 	6,   // 79: pstorage.meta.v1.ReadLimits.attributes:type_name -> pstorage.meta.v1.Attributes
 	6,   // 80: pstorage.meta.v1.CloneRequest.attributes:type_name -> pstorage.meta.v1.Attributes
-	189, // 81: pstorage.meta.v1.CloneRequest.labels:type_name -> pstorage.meta.v1.CloneRequest.LabelsEntry
-	196, // 82: pstorage.meta.v1.CloneRequest.check:type_name -> pstorage.pack.v1.Check
+	192, // 81: pstorage.meta.v1.CloneRequest.labels:type_name -> pstorage.meta.v1.CloneRequest.LabelsEntry
+	199, // 82: pstorage.meta.v1.CloneRequest.check:type_name -> pstorage.pack.v1.Check
 	27,  // 83: pstorage.meta.v1.FlattenedRequest.client:type_name -> pstorage.meta.v1.Client
 	83,  // 84: pstorage.meta.v1.ListPendingReply.deletions:type_name -> pstorage.meta.v1.PendingDeletion
 	84,  // 85: pstorage.meta.v1.ListPendingReply.consolidations:type_name -> pstorage.meta.v1.Consolidation
@@ -16127,7 +16366,7 @@ var file_meta_metapb_meta_proto_depIdxs = []int32{
 	94,  // 90: pstorage.meta.v1.Activity.disk:type_name -> pstorage.meta.v1.DiskLoad
 	33,  // 91: pstorage.meta.v1.StatusReply.servers:type_name -> pstorage.meta.v1.Server
 	107, // 92: pstorage.meta.v1.StatusReply.mds:type_name -> pstorage.meta.v1.Mds
-	190, // 93: pstorage.meta.v1.StatusReply.config:type_name -> pstorage.meta.v1.StatusReply.ConfigEntry
+	193, // 93: pstorage.meta.v1.StatusReply.config:type_name -> pstorage.meta.v1.StatusReply.ConfigEntry
 	35,  // 94: pstorage.meta.v1.StatusReply.scrubbing:type_name -> pstorage.meta.v1.Scrubbing
 	106, // 95: pstorage.meta.v1.StatusReply.recovery:type_name -> pstorage.meta.v1.Recovery
 	105, // 96: pstorage.meta.v1.StatusReply.conditions:type_name -> pstorage.meta.v1.Condition
@@ -16139,216 +16378,221 @@ var file_meta_metapb_meta_proto_depIdxs = []int32{
 	99,  // 102: pstorage.meta.v1.StatusReply.in_use:type_name -> pstorage.meta.v1.ActiveClient
 	103, // 103: pstorage.meta.v1.StatusReply.states:type_name -> pstorage.meta.v1.ChunkStates
 	101, // 104: pstorage.meta.v1.StatusReply.replication:type_name -> pstorage.meta.v1.Replication
-	197, // 105: pstorage.meta.v1.StatusReply.disks:type_name -> pstorage.meta.v1.Disk
+	200, // 105: pstorage.meta.v1.StatusReply.disks:type_name -> pstorage.meta.v1.Disk
 	102, // 106: pstorage.meta.v1.StatusReply.rooms:type_name -> pstorage.meta.v1.Room
-	198, // 107: pstorage.meta.v1.StatusReply.events:type_name -> pstorage.meta.v1.Event
-	199, // 108: pstorage.meta.v1.StatusReply.license:type_name -> pstorage.meta.v1.License
+	201, // 107: pstorage.meta.v1.StatusReply.events:type_name -> pstorage.meta.v1.Event
+	202, // 108: pstorage.meta.v1.StatusReply.license:type_name -> pstorage.meta.v1.License
 	97,  // 109: pstorage.meta.v1.StatusReply.growth:type_name -> pstorage.meta.v1.Growth
 	98,  // 110: pstorage.meta.v1.StatusReply.rebuild_space:type_name -> pstorage.meta.v1.RebuildSpace
-	195, // 111: pstorage.meta.v1.StatusReply.packing:type_name -> pstorage.pack.v1.Status
+	198, // 111: pstorage.meta.v1.StatusReply.packing:type_name -> pstorage.pack.v1.Status
 	92,  // 112: pstorage.meta.v1.ActiveClient.io:type_name -> pstorage.meta.v1.IO
 	100, // 113: pstorage.meta.v1.ActiveClient.volumes:type_name -> pstorage.meta.v1.ActiveVolume
 	92,  // 114: pstorage.meta.v1.ActiveVolume.io:type_name -> pstorage.meta.v1.IO
 	2,   // 115: pstorage.meta.v1.Condition.severity:type_name -> pstorage.meta.v1.Condition.Severity
 	3,   // 116: pstorage.meta.v1.Mds.state:type_name -> pstorage.meta.v1.Mds.State
 	108, // 117: pstorage.meta.v1.Mds.load:type_name -> pstorage.meta.v1.MdsLoad
-	165, // 118: pstorage.meta.v1.MembersReply.last:type_name -> pstorage.meta.v1.Position
+	168, // 118: pstorage.meta.v1.MembersReply.last:type_name -> pstorage.meta.v1.Position
 	108, // 119: pstorage.meta.v1.PresentMdsRequest.load:type_name -> pstorage.meta.v1.MdsLoad
 	114, // 120: pstorage.meta.v1.PresentMdsRequest.disk:type_name -> pstorage.meta.v1.DiskSpace
 	118, // 121: pstorage.meta.v1.ListNodesReply.nodes:type_name -> pstorage.meta.v1.CertifiedNode
-	149, // 122: pstorage.meta.v1.RevokeNodeReply.servers:type_name -> pstorage.meta.v1.Removal
+	152, // 122: pstorage.meta.v1.RevokeNodeReply.servers:type_name -> pstorage.meta.v1.Removal
 	125, // 123: pstorage.meta.v1.ListTokensReply.tokens:type_name -> pstorage.meta.v1.JoinToken
 	134, // 124: pstorage.meta.v1.SetExportRequest.export:type_name -> pstorage.meta.v1.Export
-	134, // 125: pstorage.meta.v1.ListExportsReply.exports:type_name -> pstorage.meta.v1.Export
-	191, // 126: pstorage.meta.v1.SetConfigRequest.set:type_name -> pstorage.meta.v1.SetConfigRequest.SetEntry
-	192, // 127: pstorage.meta.v1.SetConfigReply.config:type_name -> pstorage.meta.v1.SetConfigReply.ConfigEntry
-	193, // 128: pstorage.meta.v1.SetConfigReply.notes:type_name -> pstorage.meta.v1.SetConfigReply.NotesEntry
-	32,  // 129: pstorage.meta.v1.CreateServerReply.protection:type_name -> pstorage.meta.v1.Protection
-	4,   // 130: pstorage.meta.v1.RemoveServersRequest.action:type_name -> pstorage.meta.v1.RemoveServersRequest.Action
-	149, // 131: pstorage.meta.v1.RemoveServersReply.servers:type_name -> pstorage.meta.v1.Removal
-	1,   // 132: pstorage.meta.v1.Removal.state:type_name -> pstorage.meta.v1.Server.State
-	34,  // 133: pstorage.meta.v1.StartingRequest.replay:type_name -> pstorage.meta.v1.Replay
-	152, // 134: pstorage.meta.v1.StartingRequest.disk_fault:type_name -> pstorage.meta.v1.DiskFault
-	155, // 135: pstorage.meta.v1.FromServer.register:type_name -> pstorage.meta.v1.Register
-	157, // 136: pstorage.meta.v1.FromServer.inventory:type_name -> pstorage.meta.v1.InventoryPage
-	159, // 137: pstorage.meta.v1.FromServer.heartbeat:type_name -> pstorage.meta.v1.Heartbeat
-	182, // 138: pstorage.meta.v1.FromServer.result:type_name -> pstorage.meta.v1.Result
-	183, // 139: pstorage.meta.v1.FromServer.progress:type_name -> pstorage.meta.v1.Progress
-	162, // 140: pstorage.meta.v1.FromServer.bad_replicas:type_name -> pstorage.meta.v1.BadReplicas
-	160, // 141: pstorage.meta.v1.FromServer.scrubbed:type_name -> pstorage.meta.v1.Scrubbed
-	154, // 142: pstorage.meta.v1.FromServer.question:type_name -> pstorage.meta.v1.Question
-	156, // 143: pstorage.meta.v1.Register.generation:type_name -> pstorage.meta.v1.Generation
-	158, // 144: pstorage.meta.v1.InventoryPage.replicas:type_name -> pstorage.meta.v1.Replica
-	200, // 145: pstorage.meta.v1.InventoryPage.files:type_name -> pstorage.meta.v1.FileRecord
-	201, // 146: pstorage.meta.v1.Replica.pack:type_name -> pstorage.pack.v1.Identity
-	93,  // 147: pstorage.meta.v1.Heartbeat.activity:type_name -> pstorage.meta.v1.Activity
-	167, // 148: pstorage.meta.v1.Heartbeat.starved:type_name -> pstorage.meta.v1.ChunkAt
-	35,  // 149: pstorage.meta.v1.Scrubbed.total:type_name -> pstorage.meta.v1.Scrubbing
-	161, // 150: pstorage.meta.v1.Scrubbed.files:type_name -> pstorage.meta.v1.FileDates
-	166, // 151: pstorage.meta.v1.ToServer.admission:type_name -> pstorage.meta.v1.Admission
-	168, // 152: pstorage.meta.v1.ToServer.command:type_name -> pstorage.meta.v1.Command
-	164, // 153: pstorage.meta.v1.ToServer.duplicate:type_name -> pstorage.meta.v1.Duplicate
-	32,  // 154: pstorage.meta.v1.ToServer.protection:type_name -> pstorage.meta.v1.Protection
-	165, // 155: pstorage.meta.v1.ToServer.committed:type_name -> pstorage.meta.v1.Position
-	167, // 156: pstorage.meta.v1.Admission.members:type_name -> pstorage.meta.v1.ChunkAt
-	167, // 157: pstorage.meta.v1.Admission.stale:type_name -> pstorage.meta.v1.ChunkAt
-	167, // 158: pstorage.meta.v1.Admission.unknown:type_name -> pstorage.meta.v1.ChunkAt
-	169, // 159: pstorage.meta.v1.Command.prepare:type_name -> pstorage.meta.v1.Prepare
-	171, // 160: pstorage.meta.v1.Command.bump_versions:type_name -> pstorage.meta.v1.BumpVersions
-	172, // 161: pstorage.meta.v1.Command.demote:type_name -> pstorage.meta.v1.Demote
-	173, // 162: pstorage.meta.v1.Command.remove:type_name -> pstorage.meta.v1.Remove
-	174, // 163: pstorage.meta.v1.Command.pull:type_name -> pstorage.meta.v1.Pull
-	177, // 164: pstorage.meta.v1.Command.clear_unverified:type_name -> pstorage.meta.v1.ClearUnverified
-	175, // 165: pstorage.meta.v1.Command.cancel:type_name -> pstorage.meta.v1.CancelPull
-	176, // 166: pstorage.meta.v1.Command.promote:type_name -> pstorage.meta.v1.Promote
-	179, // 167: pstorage.meta.v1.Command.verify:type_name -> pstorage.meta.v1.Verify
-	180, // 168: pstorage.meta.v1.Command.mend:type_name -> pstorage.meta.v1.Mend
-	202, // 169: pstorage.meta.v1.Command.examine:type_name -> pstorage.scrub.v1.Examine
-	203, // 170: pstorage.meta.v1.Command.rewrite:type_name -> pstorage.scrub.v1.Rewrite
-	181, // 171: pstorage.meta.v1.Command.merge:type_name -> pstorage.meta.v1.Merge
-	178, // 172: pstorage.meta.v1.Command.allow_flush:type_name -> pstorage.meta.v1.AllowFlush
-	204, // 173: pstorage.meta.v1.Command.pack:type_name -> pstorage.pack.v1.Order
-	169, // 174: pstorage.meta.v1.Command.prepare_lost:type_name -> pstorage.meta.v1.Prepare
-	170, // 175: pstorage.meta.v1.Prepare.chunks:type_name -> pstorage.meta.v1.PrepareChunk
-	167, // 176: pstorage.meta.v1.BumpVersions.chunks:type_name -> pstorage.meta.v1.ChunkAt
-	167, // 177: pstorage.meta.v1.Demote.chunks:type_name -> pstorage.meta.v1.ChunkAt
-	167, // 178: pstorage.meta.v1.Remove.chunks:type_name -> pstorage.meta.v1.ChunkAt
-	167, // 179: pstorage.meta.v1.Pull.chunk:type_name -> pstorage.meta.v1.ChunkAt
-	201, // 180: pstorage.meta.v1.Pull.packs:type_name -> pstorage.pack.v1.Identity
-	167, // 181: pstorage.meta.v1.CancelPull.chunk:type_name -> pstorage.meta.v1.ChunkAt
-	167, // 182: pstorage.meta.v1.Promote.chunks:type_name -> pstorage.meta.v1.ChunkAt
-	167, // 183: pstorage.meta.v1.ClearUnverified.chunk:type_name -> pstorage.meta.v1.ChunkAt
-	167, // 184: pstorage.meta.v1.AllowFlush.lost:type_name -> pstorage.meta.v1.ChunkAt
-	167, // 185: pstorage.meta.v1.AllowFlush.intact:type_name -> pstorage.meta.v1.ChunkAt
-	167, // 186: pstorage.meta.v1.Verify.chunks:type_name -> pstorage.meta.v1.ChunkAt
-	167, // 187: pstorage.meta.v1.Mend.chunk:type_name -> pstorage.meta.v1.ChunkAt
-	205, // 188: pstorage.meta.v1.Result.examined:type_name -> pstorage.scrub.v1.Examined
-	206, // 189: pstorage.meta.v1.Result.pack:type_name -> pstorage.pack.v1.Outcome
-	16,  // 190: pstorage.meta.v1.Meta.Create:input_type -> pstorage.meta.v1.CreateRequest
-	20,  // 191: pstorage.meta.v1.Meta.Remove:input_type -> pstorage.meta.v1.RemoveRequest
-	22,  // 192: pstorage.meta.v1.Meta.List:input_type -> pstorage.meta.v1.ListRequest
-	24,  // 193: pstorage.meta.v1.Meta.Lookup:input_type -> pstorage.meta.v1.LookupRequest
-	25,  // 194: pstorage.meta.v1.Meta.SetAttributes:input_type -> pstorage.meta.v1.SetAttributesRequest
-	17,  // 195: pstorage.meta.v1.Meta.SetLabels:input_type -> pstorage.meta.v1.SetLabelsRequest
-	26,  // 196: pstorage.meta.v1.Meta.Resize:input_type -> pstorage.meta.v1.ResizeRequest
-	28,  // 197: pstorage.meta.v1.Meta.Open:input_type -> pstorage.meta.v1.OpenRequest
-	37,  // 198: pstorage.meta.v1.Meta.Renew:input_type -> pstorage.meta.v1.RenewRequest
-	39,  // 199: pstorage.meta.v1.Meta.Settled:input_type -> pstorage.meta.v1.SettledRequest
-	41,  // 200: pstorage.meta.v1.Meta.CloseFile:input_type -> pstorage.meta.v1.CloseFileRequest
-	43,  // 201: pstorage.meta.v1.Meta.SetLength:input_type -> pstorage.meta.v1.SetLengthRequest
-	44,  // 202: pstorage.meta.v1.Meta.ReadContent:input_type -> pstorage.meta.v1.ReadContentRequest
-	47,  // 203: pstorage.meta.v1.Meta.GetChunks:input_type -> pstorage.meta.v1.GetChunksRequest
-	207, // 204: pstorage.meta.v1.Meta.GetPack:input_type -> pstorage.pack.v1.GetPackRequest
-	208, // 205: pstorage.meta.v1.Meta.RecoverPacked:input_type -> pstorage.pack.v1.RecoverRequest
-	49,  // 206: pstorage.meta.v1.Meta.Allocate:input_type -> pstorage.meta.v1.AllocateRequest
-	51,  // 207: pstorage.meta.v1.Meta.Drop:input_type -> pstorage.meta.v1.DropRequest
-	53,  // 208: pstorage.meta.v1.Meta.Space:input_type -> pstorage.meta.v1.SpaceRequest
-	63,  // 209: pstorage.meta.v1.Meta.Snapshot:input_type -> pstorage.meta.v1.SnapshotRequest
-	66,  // 210: pstorage.meta.v1.Meta.ListSnapshots:input_type -> pstorage.meta.v1.ListSnapshotsRequest
-	69,  // 211: pstorage.meta.v1.Meta.DeleteSnapshot:input_type -> pstorage.meta.v1.DeleteSnapshotRequest
-	71,  // 212: pstorage.meta.v1.Meta.ProtectSnapshot:input_type -> pstorage.meta.v1.ProtectSnapshotRequest
-	73,  // 213: pstorage.meta.v1.Meta.OpenSnapshot:input_type -> pstorage.meta.v1.OpenSnapshotRequest
-	76,  // 214: pstorage.meta.v1.Meta.Clone:input_type -> pstorage.meta.v1.CloneRequest
-	76,  // 215: pstorage.meta.v1.Meta.CloneVolume:input_type -> pstorage.meta.v1.CloneRequest
-	77,  // 216: pstorage.meta.v1.Meta.SwitchSnapshot:input_type -> pstorage.meta.v1.SwitchSnapshotRequest
-	78,  // 217: pstorage.meta.v1.Meta.Flatten:input_type -> pstorage.meta.v1.FlattenRequest
-	79,  // 218: pstorage.meta.v1.Meta.Flattened:input_type -> pstorage.meta.v1.FlattenedRequest
-	81,  // 219: pstorage.meta.v1.Meta.ListPending:input_type -> pstorage.meta.v1.ListPendingRequest
-	15,  // 220: pstorage.meta.v1.Meta.SetIncoming:input_type -> pstorage.meta.v1.SetIncomingRequest
-	12,  // 221: pstorage.meta.v1.Meta.SetSchedule:input_type -> pstorage.meta.v1.SetScheduleRequest
-	14,  // 222: pstorage.meta.v1.Meta.SetQuota:input_type -> pstorage.meta.v1.SetQuotaRequest
-	86,  // 223: pstorage.meta.v1.Meta.Orders:input_type -> pstorage.meta.v1.OrdersRequest
-	88,  // 224: pstorage.meta.v1.Meta.Hold:input_type -> pstorage.meta.v1.HoldRequest
-	90,  // 225: pstorage.meta.v1.Meta.SnapshotFlushed:input_type -> pstorage.meta.v1.SnapshotFlushedRequest
-	95,  // 226: pstorage.meta.v1.Meta.Status:input_type -> pstorage.meta.v1.StatusRequest
-	135, // 227: pstorage.meta.v1.Meta.SetExport:input_type -> pstorage.meta.v1.SetExportRequest
-	136, // 228: pstorage.meta.v1.Meta.DeleteExport:input_type -> pstorage.meta.v1.DeleteExportRequest
-	141, // 229: pstorage.meta.v1.Meta.ListExports:input_type -> pstorage.meta.v1.ListExportsRequest
-	138, // 230: pstorage.meta.v1.Meta.BindNbdClient:input_type -> pstorage.meta.v1.NbdBinding
-	138, // 231: pstorage.meta.v1.Meta.UnbindNbdClient:input_type -> pstorage.meta.v1.NbdBinding
-	138, // 232: pstorage.meta.v1.Meta.UnblockNbdClient:input_type -> pstorage.meta.v1.NbdBinding
-	143, // 233: pstorage.meta.v1.Meta.SetConfig:input_type -> pstorage.meta.v1.SetConfigRequest
-	145, // 234: pstorage.meta.v1.Meta.CreateServer:input_type -> pstorage.meta.v1.CreateServerRequest
-	109, // 235: pstorage.meta.v1.Meta.Members:input_type -> pstorage.meta.v1.MembersRequest
-	111, // 236: pstorage.meta.v1.Meta.JoinMds:input_type -> pstorage.meta.v1.JoinMdsRequest
-	113, // 237: pstorage.meta.v1.Meta.PresentMds:input_type -> pstorage.meta.v1.PresentMdsRequest
-	132, // 238: pstorage.meta.v1.Meta.RemoveMds:input_type -> pstorage.meta.v1.RemoveMdsRequest
-	116, // 239: pstorage.meta.v1.Meta.ListNodes:input_type -> pstorage.meta.v1.ListNodesRequest
-	119, // 240: pstorage.meta.v1.Meta.RevokeNode:input_type -> pstorage.meta.v1.RevokeNodeRequest
-	121, // 241: pstorage.meta.v1.Meta.CreateToken:input_type -> pstorage.meta.v1.CreateTokenRequest
-	123, // 242: pstorage.meta.v1.Meta.ListTokens:input_type -> pstorage.meta.v1.ListTokensRequest
-	126, // 243: pstorage.meta.v1.Meta.RevokeToken:input_type -> pstorage.meta.v1.RevokeTokenRequest
-	130, // 244: pstorage.meta.v1.Meta.RotateAuthority:input_type -> pstorage.meta.v1.RotateAuthorityRequest
-	128, // 245: pstorage.meta.v1.Meta.SetProtection:input_type -> pstorage.meta.v1.SetProtectionRequest
-	147, // 246: pstorage.meta.v1.Meta.RemoveServers:input_type -> pstorage.meta.v1.RemoveServersRequest
-	153, // 247: pstorage.meta.v1.ChunkServers.Attach:input_type -> pstorage.meta.v1.FromServer
-	207, // 248: pstorage.meta.v1.ChunkServers.LocatePack:input_type -> pstorage.pack.v1.GetPackRequest
-	150, // 249: pstorage.meta.v1.ChunkServers.Starting:input_type -> pstorage.meta.v1.StartingRequest
-	7,   // 250: pstorage.meta.v1.Meta.Create:output_type -> pstorage.meta.v1.FileInfo
-	21,  // 251: pstorage.meta.v1.Meta.Remove:output_type -> pstorage.meta.v1.RemoveReply
-	23,  // 252: pstorage.meta.v1.Meta.List:output_type -> pstorage.meta.v1.ListReply
-	7,   // 253: pstorage.meta.v1.Meta.Lookup:output_type -> pstorage.meta.v1.FileInfo
-	7,   // 254: pstorage.meta.v1.Meta.SetAttributes:output_type -> pstorage.meta.v1.FileInfo
-	18,  // 255: pstorage.meta.v1.Meta.SetLabels:output_type -> pstorage.meta.v1.SetLabelsReply
-	7,   // 256: pstorage.meta.v1.Meta.Resize:output_type -> pstorage.meta.v1.FileInfo
-	31,  // 257: pstorage.meta.v1.Meta.Open:output_type -> pstorage.meta.v1.OpenReply
-	38,  // 258: pstorage.meta.v1.Meta.Renew:output_type -> pstorage.meta.v1.RenewReply
-	40,  // 259: pstorage.meta.v1.Meta.Settled:output_type -> pstorage.meta.v1.SettledReply
-	42,  // 260: pstorage.meta.v1.Meta.CloseFile:output_type -> pstorage.meta.v1.CloseFileReply
-	7,   // 261: pstorage.meta.v1.Meta.SetLength:output_type -> pstorage.meta.v1.FileInfo
-	45,  // 262: pstorage.meta.v1.Meta.ReadContent:output_type -> pstorage.meta.v1.ReadContentReply
-	48,  // 263: pstorage.meta.v1.Meta.GetChunks:output_type -> pstorage.meta.v1.GetChunksReply
-	209, // 264: pstorage.meta.v1.Meta.GetPack:output_type -> pstorage.pack.v1.Located
-	7,   // 265: pstorage.meta.v1.Meta.RecoverPacked:output_type -> pstorage.meta.v1.FileInfo
-	50,  // 266: pstorage.meta.v1.Meta.Allocate:output_type -> pstorage.meta.v1.AllocateReply
-	52,  // 267: pstorage.meta.v1.Meta.Drop:output_type -> pstorage.meta.v1.DropReply
-	54,  // 268: pstorage.meta.v1.Meta.Space:output_type -> pstorage.meta.v1.SpaceReply
-	65,  // 269: pstorage.meta.v1.Meta.Snapshot:output_type -> pstorage.meta.v1.SnapshotReply
-	67,  // 270: pstorage.meta.v1.Meta.ListSnapshots:output_type -> pstorage.meta.v1.ListSnapshotsReply
-	70,  // 271: pstorage.meta.v1.Meta.DeleteSnapshot:output_type -> pstorage.meta.v1.DeleteSnapshotReply
-	72,  // 272: pstorage.meta.v1.Meta.ProtectSnapshot:output_type -> pstorage.meta.v1.ProtectSnapshotReply
-	74,  // 273: pstorage.meta.v1.Meta.OpenSnapshot:output_type -> pstorage.meta.v1.OpenSnapshotReply
-	7,   // 274: pstorage.meta.v1.Meta.Clone:output_type -> pstorage.meta.v1.FileInfo
-	7,   // 275: pstorage.meta.v1.Meta.CloneVolume:output_type -> pstorage.meta.v1.FileInfo
-	7,   // 276: pstorage.meta.v1.Meta.SwitchSnapshot:output_type -> pstorage.meta.v1.FileInfo
-	7,   // 277: pstorage.meta.v1.Meta.Flatten:output_type -> pstorage.meta.v1.FileInfo
-	80,  // 278: pstorage.meta.v1.Meta.Flattened:output_type -> pstorage.meta.v1.FlattenedReply
-	82,  // 279: pstorage.meta.v1.Meta.ListPending:output_type -> pstorage.meta.v1.ListPendingReply
-	7,   // 280: pstorage.meta.v1.Meta.SetIncoming:output_type -> pstorage.meta.v1.FileInfo
-	7,   // 281: pstorage.meta.v1.Meta.SetSchedule:output_type -> pstorage.meta.v1.FileInfo
-	7,   // 282: pstorage.meta.v1.Meta.SetQuota:output_type -> pstorage.meta.v1.FileInfo
-	87,  // 283: pstorage.meta.v1.Meta.Orders:output_type -> pstorage.meta.v1.Order
-	89,  // 284: pstorage.meta.v1.Meta.Hold:output_type -> pstorage.meta.v1.HoldReply
-	91,  // 285: pstorage.meta.v1.Meta.SnapshotFlushed:output_type -> pstorage.meta.v1.SnapshotFlushedReply
-	96,  // 286: pstorage.meta.v1.Meta.Status:output_type -> pstorage.meta.v1.StatusReply
-	134, // 287: pstorage.meta.v1.Meta.SetExport:output_type -> pstorage.meta.v1.Export
-	137, // 288: pstorage.meta.v1.Meta.DeleteExport:output_type -> pstorage.meta.v1.DeleteExportReply
-	142, // 289: pstorage.meta.v1.Meta.ListExports:output_type -> pstorage.meta.v1.ListExportsReply
-	139, // 290: pstorage.meta.v1.Meta.BindNbdClient:output_type -> pstorage.meta.v1.BindNbdClientReply
-	140, // 291: pstorage.meta.v1.Meta.UnbindNbdClient:output_type -> pstorage.meta.v1.UnbindNbdClientReply
-	140, // 292: pstorage.meta.v1.Meta.UnblockNbdClient:output_type -> pstorage.meta.v1.UnbindNbdClientReply
-	144, // 293: pstorage.meta.v1.Meta.SetConfig:output_type -> pstorage.meta.v1.SetConfigReply
-	146, // 294: pstorage.meta.v1.Meta.CreateServer:output_type -> pstorage.meta.v1.CreateServerReply
-	110, // 295: pstorage.meta.v1.Meta.Members:output_type -> pstorage.meta.v1.MembersReply
-	112, // 296: pstorage.meta.v1.Meta.JoinMds:output_type -> pstorage.meta.v1.JoinMdsReply
-	115, // 297: pstorage.meta.v1.Meta.PresentMds:output_type -> pstorage.meta.v1.PresentMdsReply
-	133, // 298: pstorage.meta.v1.Meta.RemoveMds:output_type -> pstorage.meta.v1.RemoveMdsReply
-	117, // 299: pstorage.meta.v1.Meta.ListNodes:output_type -> pstorage.meta.v1.ListNodesReply
-	120, // 300: pstorage.meta.v1.Meta.RevokeNode:output_type -> pstorage.meta.v1.RevokeNodeReply
-	122, // 301: pstorage.meta.v1.Meta.CreateToken:output_type -> pstorage.meta.v1.CreateTokenReply
-	124, // 302: pstorage.meta.v1.Meta.ListTokens:output_type -> pstorage.meta.v1.ListTokensReply
-	127, // 303: pstorage.meta.v1.Meta.RevokeToken:output_type -> pstorage.meta.v1.RevokeTokenReply
-	131, // 304: pstorage.meta.v1.Meta.RotateAuthority:output_type -> pstorage.meta.v1.RotateAuthorityReply
-	129, // 305: pstorage.meta.v1.Meta.SetProtection:output_type -> pstorage.meta.v1.SetProtectionReply
-	148, // 306: pstorage.meta.v1.Meta.RemoveServers:output_type -> pstorage.meta.v1.RemoveServersReply
-	163, // 307: pstorage.meta.v1.ChunkServers.Attach:output_type -> pstorage.meta.v1.ToServer
-	209, // 308: pstorage.meta.v1.ChunkServers.LocatePack:output_type -> pstorage.pack.v1.Located
-	151, // 309: pstorage.meta.v1.ChunkServers.Starting:output_type -> pstorage.meta.v1.StartingReply
-	250, // [250:310] is the sub-list for method output_type
-	190, // [190:250] is the sub-list for method input_type
-	190, // [190:190] is the sub-list for extension type_name
-	190, // [190:190] is the sub-list for extension extendee
-	0,   // [0:190] is the sub-list for field type_name
+	141, // 125: pstorage.meta.v1.Claims.claims:type_name -> pstorage.meta.v1.Claim
+	134, // 126: pstorage.meta.v1.ListExportsReply.exports:type_name -> pstorage.meta.v1.Export
+	194, // 127: pstorage.meta.v1.SetConfigRequest.set:type_name -> pstorage.meta.v1.SetConfigRequest.SetEntry
+	195, // 128: pstorage.meta.v1.SetConfigReply.config:type_name -> pstorage.meta.v1.SetConfigReply.ConfigEntry
+	196, // 129: pstorage.meta.v1.SetConfigReply.notes:type_name -> pstorage.meta.v1.SetConfigReply.NotesEntry
+	32,  // 130: pstorage.meta.v1.CreateServerReply.protection:type_name -> pstorage.meta.v1.Protection
+	4,   // 131: pstorage.meta.v1.RemoveServersRequest.action:type_name -> pstorage.meta.v1.RemoveServersRequest.Action
+	152, // 132: pstorage.meta.v1.RemoveServersReply.servers:type_name -> pstorage.meta.v1.Removal
+	1,   // 133: pstorage.meta.v1.Removal.state:type_name -> pstorage.meta.v1.Server.State
+	34,  // 134: pstorage.meta.v1.StartingRequest.replay:type_name -> pstorage.meta.v1.Replay
+	155, // 135: pstorage.meta.v1.StartingRequest.disk_fault:type_name -> pstorage.meta.v1.DiskFault
+	158, // 136: pstorage.meta.v1.FromServer.register:type_name -> pstorage.meta.v1.Register
+	160, // 137: pstorage.meta.v1.FromServer.inventory:type_name -> pstorage.meta.v1.InventoryPage
+	162, // 138: pstorage.meta.v1.FromServer.heartbeat:type_name -> pstorage.meta.v1.Heartbeat
+	185, // 139: pstorage.meta.v1.FromServer.result:type_name -> pstorage.meta.v1.Result
+	186, // 140: pstorage.meta.v1.FromServer.progress:type_name -> pstorage.meta.v1.Progress
+	165, // 141: pstorage.meta.v1.FromServer.bad_replicas:type_name -> pstorage.meta.v1.BadReplicas
+	163, // 142: pstorage.meta.v1.FromServer.scrubbed:type_name -> pstorage.meta.v1.Scrubbed
+	157, // 143: pstorage.meta.v1.FromServer.question:type_name -> pstorage.meta.v1.Question
+	159, // 144: pstorage.meta.v1.Register.generation:type_name -> pstorage.meta.v1.Generation
+	161, // 145: pstorage.meta.v1.InventoryPage.replicas:type_name -> pstorage.meta.v1.Replica
+	203, // 146: pstorage.meta.v1.InventoryPage.files:type_name -> pstorage.meta.v1.FileRecord
+	204, // 147: pstorage.meta.v1.Replica.pack:type_name -> pstorage.pack.v1.Identity
+	93,  // 148: pstorage.meta.v1.Heartbeat.activity:type_name -> pstorage.meta.v1.Activity
+	170, // 149: pstorage.meta.v1.Heartbeat.starved:type_name -> pstorage.meta.v1.ChunkAt
+	35,  // 150: pstorage.meta.v1.Scrubbed.total:type_name -> pstorage.meta.v1.Scrubbing
+	164, // 151: pstorage.meta.v1.Scrubbed.files:type_name -> pstorage.meta.v1.FileDates
+	169, // 152: pstorage.meta.v1.ToServer.admission:type_name -> pstorage.meta.v1.Admission
+	171, // 153: pstorage.meta.v1.ToServer.command:type_name -> pstorage.meta.v1.Command
+	167, // 154: pstorage.meta.v1.ToServer.duplicate:type_name -> pstorage.meta.v1.Duplicate
+	32,  // 155: pstorage.meta.v1.ToServer.protection:type_name -> pstorage.meta.v1.Protection
+	168, // 156: pstorage.meta.v1.ToServer.committed:type_name -> pstorage.meta.v1.Position
+	170, // 157: pstorage.meta.v1.Admission.members:type_name -> pstorage.meta.v1.ChunkAt
+	170, // 158: pstorage.meta.v1.Admission.stale:type_name -> pstorage.meta.v1.ChunkAt
+	170, // 159: pstorage.meta.v1.Admission.unknown:type_name -> pstorage.meta.v1.ChunkAt
+	172, // 160: pstorage.meta.v1.Command.prepare:type_name -> pstorage.meta.v1.Prepare
+	174, // 161: pstorage.meta.v1.Command.bump_versions:type_name -> pstorage.meta.v1.BumpVersions
+	175, // 162: pstorage.meta.v1.Command.demote:type_name -> pstorage.meta.v1.Demote
+	176, // 163: pstorage.meta.v1.Command.remove:type_name -> pstorage.meta.v1.Remove
+	177, // 164: pstorage.meta.v1.Command.pull:type_name -> pstorage.meta.v1.Pull
+	180, // 165: pstorage.meta.v1.Command.clear_unverified:type_name -> pstorage.meta.v1.ClearUnverified
+	178, // 166: pstorage.meta.v1.Command.cancel:type_name -> pstorage.meta.v1.CancelPull
+	179, // 167: pstorage.meta.v1.Command.promote:type_name -> pstorage.meta.v1.Promote
+	182, // 168: pstorage.meta.v1.Command.verify:type_name -> pstorage.meta.v1.Verify
+	183, // 169: pstorage.meta.v1.Command.mend:type_name -> pstorage.meta.v1.Mend
+	205, // 170: pstorage.meta.v1.Command.examine:type_name -> pstorage.scrub.v1.Examine
+	206, // 171: pstorage.meta.v1.Command.rewrite:type_name -> pstorage.scrub.v1.Rewrite
+	184, // 172: pstorage.meta.v1.Command.merge:type_name -> pstorage.meta.v1.Merge
+	181, // 173: pstorage.meta.v1.Command.allow_flush:type_name -> pstorage.meta.v1.AllowFlush
+	207, // 174: pstorage.meta.v1.Command.pack:type_name -> pstorage.pack.v1.Order
+	172, // 175: pstorage.meta.v1.Command.prepare_lost:type_name -> pstorage.meta.v1.Prepare
+	173, // 176: pstorage.meta.v1.Prepare.chunks:type_name -> pstorage.meta.v1.PrepareChunk
+	170, // 177: pstorage.meta.v1.BumpVersions.chunks:type_name -> pstorage.meta.v1.ChunkAt
+	170, // 178: pstorage.meta.v1.Demote.chunks:type_name -> pstorage.meta.v1.ChunkAt
+	170, // 179: pstorage.meta.v1.Remove.chunks:type_name -> pstorage.meta.v1.ChunkAt
+	170, // 180: pstorage.meta.v1.Pull.chunk:type_name -> pstorage.meta.v1.ChunkAt
+	204, // 181: pstorage.meta.v1.Pull.packs:type_name -> pstorage.pack.v1.Identity
+	170, // 182: pstorage.meta.v1.CancelPull.chunk:type_name -> pstorage.meta.v1.ChunkAt
+	170, // 183: pstorage.meta.v1.Promote.chunks:type_name -> pstorage.meta.v1.ChunkAt
+	170, // 184: pstorage.meta.v1.ClearUnverified.chunk:type_name -> pstorage.meta.v1.ChunkAt
+	170, // 185: pstorage.meta.v1.AllowFlush.lost:type_name -> pstorage.meta.v1.ChunkAt
+	170, // 186: pstorage.meta.v1.AllowFlush.intact:type_name -> pstorage.meta.v1.ChunkAt
+	170, // 187: pstorage.meta.v1.Verify.chunks:type_name -> pstorage.meta.v1.ChunkAt
+	170, // 188: pstorage.meta.v1.Mend.chunk:type_name -> pstorage.meta.v1.ChunkAt
+	208, // 189: pstorage.meta.v1.Result.examined:type_name -> pstorage.scrub.v1.Examined
+	209, // 190: pstorage.meta.v1.Result.pack:type_name -> pstorage.pack.v1.Outcome
+	16,  // 191: pstorage.meta.v1.Meta.Create:input_type -> pstorage.meta.v1.CreateRequest
+	20,  // 192: pstorage.meta.v1.Meta.Remove:input_type -> pstorage.meta.v1.RemoveRequest
+	22,  // 193: pstorage.meta.v1.Meta.List:input_type -> pstorage.meta.v1.ListRequest
+	24,  // 194: pstorage.meta.v1.Meta.Lookup:input_type -> pstorage.meta.v1.LookupRequest
+	25,  // 195: pstorage.meta.v1.Meta.SetAttributes:input_type -> pstorage.meta.v1.SetAttributesRequest
+	17,  // 196: pstorage.meta.v1.Meta.SetLabels:input_type -> pstorage.meta.v1.SetLabelsRequest
+	26,  // 197: pstorage.meta.v1.Meta.Resize:input_type -> pstorage.meta.v1.ResizeRequest
+	28,  // 198: pstorage.meta.v1.Meta.Open:input_type -> pstorage.meta.v1.OpenRequest
+	37,  // 199: pstorage.meta.v1.Meta.Renew:input_type -> pstorage.meta.v1.RenewRequest
+	39,  // 200: pstorage.meta.v1.Meta.Settled:input_type -> pstorage.meta.v1.SettledRequest
+	41,  // 201: pstorage.meta.v1.Meta.CloseFile:input_type -> pstorage.meta.v1.CloseFileRequest
+	43,  // 202: pstorage.meta.v1.Meta.SetLength:input_type -> pstorage.meta.v1.SetLengthRequest
+	44,  // 203: pstorage.meta.v1.Meta.ReadContent:input_type -> pstorage.meta.v1.ReadContentRequest
+	47,  // 204: pstorage.meta.v1.Meta.GetChunks:input_type -> pstorage.meta.v1.GetChunksRequest
+	210, // 205: pstorage.meta.v1.Meta.GetPack:input_type -> pstorage.pack.v1.GetPackRequest
+	211, // 206: pstorage.meta.v1.Meta.RecoverPacked:input_type -> pstorage.pack.v1.RecoverRequest
+	49,  // 207: pstorage.meta.v1.Meta.Allocate:input_type -> pstorage.meta.v1.AllocateRequest
+	51,  // 208: pstorage.meta.v1.Meta.Drop:input_type -> pstorage.meta.v1.DropRequest
+	53,  // 209: pstorage.meta.v1.Meta.Space:input_type -> pstorage.meta.v1.SpaceRequest
+	63,  // 210: pstorage.meta.v1.Meta.Snapshot:input_type -> pstorage.meta.v1.SnapshotRequest
+	66,  // 211: pstorage.meta.v1.Meta.ListSnapshots:input_type -> pstorage.meta.v1.ListSnapshotsRequest
+	69,  // 212: pstorage.meta.v1.Meta.DeleteSnapshot:input_type -> pstorage.meta.v1.DeleteSnapshotRequest
+	71,  // 213: pstorage.meta.v1.Meta.ProtectSnapshot:input_type -> pstorage.meta.v1.ProtectSnapshotRequest
+	73,  // 214: pstorage.meta.v1.Meta.OpenSnapshot:input_type -> pstorage.meta.v1.OpenSnapshotRequest
+	76,  // 215: pstorage.meta.v1.Meta.Clone:input_type -> pstorage.meta.v1.CloneRequest
+	76,  // 216: pstorage.meta.v1.Meta.CloneVolume:input_type -> pstorage.meta.v1.CloneRequest
+	77,  // 217: pstorage.meta.v1.Meta.SwitchSnapshot:input_type -> pstorage.meta.v1.SwitchSnapshotRequest
+	78,  // 218: pstorage.meta.v1.Meta.Flatten:input_type -> pstorage.meta.v1.FlattenRequest
+	79,  // 219: pstorage.meta.v1.Meta.Flattened:input_type -> pstorage.meta.v1.FlattenedRequest
+	81,  // 220: pstorage.meta.v1.Meta.ListPending:input_type -> pstorage.meta.v1.ListPendingRequest
+	15,  // 221: pstorage.meta.v1.Meta.SetIncoming:input_type -> pstorage.meta.v1.SetIncomingRequest
+	12,  // 222: pstorage.meta.v1.Meta.SetSchedule:input_type -> pstorage.meta.v1.SetScheduleRequest
+	14,  // 223: pstorage.meta.v1.Meta.SetQuota:input_type -> pstorage.meta.v1.SetQuotaRequest
+	86,  // 224: pstorage.meta.v1.Meta.Orders:input_type -> pstorage.meta.v1.OrdersRequest
+	88,  // 225: pstorage.meta.v1.Meta.Hold:input_type -> pstorage.meta.v1.HoldRequest
+	90,  // 226: pstorage.meta.v1.Meta.SnapshotFlushed:input_type -> pstorage.meta.v1.SnapshotFlushedRequest
+	95,  // 227: pstorage.meta.v1.Meta.Status:input_type -> pstorage.meta.v1.StatusRequest
+	135, // 228: pstorage.meta.v1.Meta.SetExport:input_type -> pstorage.meta.v1.SetExportRequest
+	136, // 229: pstorage.meta.v1.Meta.DeleteExport:input_type -> pstorage.meta.v1.DeleteExportRequest
+	144, // 230: pstorage.meta.v1.Meta.ListExports:input_type -> pstorage.meta.v1.ListExportsRequest
+	138, // 231: pstorage.meta.v1.Meta.BindNbdClient:input_type -> pstorage.meta.v1.NbdBinding
+	138, // 232: pstorage.meta.v1.Meta.UnbindNbdClient:input_type -> pstorage.meta.v1.NbdBinding
+	138, // 233: pstorage.meta.v1.Meta.UnblockNbdClient:input_type -> pstorage.meta.v1.NbdBinding
+	140, // 234: pstorage.meta.v1.Meta.ListClaims:input_type -> pstorage.meta.v1.ListClaimsRequest
+	142, // 235: pstorage.meta.v1.Meta.ClearClaims:input_type -> pstorage.meta.v1.Claims
+	146, // 236: pstorage.meta.v1.Meta.SetConfig:input_type -> pstorage.meta.v1.SetConfigRequest
+	148, // 237: pstorage.meta.v1.Meta.CreateServer:input_type -> pstorage.meta.v1.CreateServerRequest
+	109, // 238: pstorage.meta.v1.Meta.Members:input_type -> pstorage.meta.v1.MembersRequest
+	111, // 239: pstorage.meta.v1.Meta.JoinMds:input_type -> pstorage.meta.v1.JoinMdsRequest
+	113, // 240: pstorage.meta.v1.Meta.PresentMds:input_type -> pstorage.meta.v1.PresentMdsRequest
+	132, // 241: pstorage.meta.v1.Meta.RemoveMds:input_type -> pstorage.meta.v1.RemoveMdsRequest
+	116, // 242: pstorage.meta.v1.Meta.ListNodes:input_type -> pstorage.meta.v1.ListNodesRequest
+	119, // 243: pstorage.meta.v1.Meta.RevokeNode:input_type -> pstorage.meta.v1.RevokeNodeRequest
+	121, // 244: pstorage.meta.v1.Meta.CreateToken:input_type -> pstorage.meta.v1.CreateTokenRequest
+	123, // 245: pstorage.meta.v1.Meta.ListTokens:input_type -> pstorage.meta.v1.ListTokensRequest
+	126, // 246: pstorage.meta.v1.Meta.RevokeToken:input_type -> pstorage.meta.v1.RevokeTokenRequest
+	130, // 247: pstorage.meta.v1.Meta.RotateAuthority:input_type -> pstorage.meta.v1.RotateAuthorityRequest
+	128, // 248: pstorage.meta.v1.Meta.SetProtection:input_type -> pstorage.meta.v1.SetProtectionRequest
+	150, // 249: pstorage.meta.v1.Meta.RemoveServers:input_type -> pstorage.meta.v1.RemoveServersRequest
+	156, // 250: pstorage.meta.v1.ChunkServers.Attach:input_type -> pstorage.meta.v1.FromServer
+	210, // 251: pstorage.meta.v1.ChunkServers.LocatePack:input_type -> pstorage.pack.v1.GetPackRequest
+	153, // 252: pstorage.meta.v1.ChunkServers.Starting:input_type -> pstorage.meta.v1.StartingRequest
+	7,   // 253: pstorage.meta.v1.Meta.Create:output_type -> pstorage.meta.v1.FileInfo
+	21,  // 254: pstorage.meta.v1.Meta.Remove:output_type -> pstorage.meta.v1.RemoveReply
+	23,  // 255: pstorage.meta.v1.Meta.List:output_type -> pstorage.meta.v1.ListReply
+	7,   // 256: pstorage.meta.v1.Meta.Lookup:output_type -> pstorage.meta.v1.FileInfo
+	7,   // 257: pstorage.meta.v1.Meta.SetAttributes:output_type -> pstorage.meta.v1.FileInfo
+	18,  // 258: pstorage.meta.v1.Meta.SetLabels:output_type -> pstorage.meta.v1.SetLabelsReply
+	7,   // 259: pstorage.meta.v1.Meta.Resize:output_type -> pstorage.meta.v1.FileInfo
+	31,  // 260: pstorage.meta.v1.Meta.Open:output_type -> pstorage.meta.v1.OpenReply
+	38,  // 261: pstorage.meta.v1.Meta.Renew:output_type -> pstorage.meta.v1.RenewReply
+	40,  // 262: pstorage.meta.v1.Meta.Settled:output_type -> pstorage.meta.v1.SettledReply
+	42,  // 263: pstorage.meta.v1.Meta.CloseFile:output_type -> pstorage.meta.v1.CloseFileReply
+	7,   // 264: pstorage.meta.v1.Meta.SetLength:output_type -> pstorage.meta.v1.FileInfo
+	45,  // 265: pstorage.meta.v1.Meta.ReadContent:output_type -> pstorage.meta.v1.ReadContentReply
+	48,  // 266: pstorage.meta.v1.Meta.GetChunks:output_type -> pstorage.meta.v1.GetChunksReply
+	212, // 267: pstorage.meta.v1.Meta.GetPack:output_type -> pstorage.pack.v1.Located
+	7,   // 268: pstorage.meta.v1.Meta.RecoverPacked:output_type -> pstorage.meta.v1.FileInfo
+	50,  // 269: pstorage.meta.v1.Meta.Allocate:output_type -> pstorage.meta.v1.AllocateReply
+	52,  // 270: pstorage.meta.v1.Meta.Drop:output_type -> pstorage.meta.v1.DropReply
+	54,  // 271: pstorage.meta.v1.Meta.Space:output_type -> pstorage.meta.v1.SpaceReply
+	65,  // 272: pstorage.meta.v1.Meta.Snapshot:output_type -> pstorage.meta.v1.SnapshotReply
+	67,  // 273: pstorage.meta.v1.Meta.ListSnapshots:output_type -> pstorage.meta.v1.ListSnapshotsReply
+	70,  // 274: pstorage.meta.v1.Meta.DeleteSnapshot:output_type -> pstorage.meta.v1.DeleteSnapshotReply
+	72,  // 275: pstorage.meta.v1.Meta.ProtectSnapshot:output_type -> pstorage.meta.v1.ProtectSnapshotReply
+	74,  // 276: pstorage.meta.v1.Meta.OpenSnapshot:output_type -> pstorage.meta.v1.OpenSnapshotReply
+	7,   // 277: pstorage.meta.v1.Meta.Clone:output_type -> pstorage.meta.v1.FileInfo
+	7,   // 278: pstorage.meta.v1.Meta.CloneVolume:output_type -> pstorage.meta.v1.FileInfo
+	7,   // 279: pstorage.meta.v1.Meta.SwitchSnapshot:output_type -> pstorage.meta.v1.FileInfo
+	7,   // 280: pstorage.meta.v1.Meta.Flatten:output_type -> pstorage.meta.v1.FileInfo
+	80,  // 281: pstorage.meta.v1.Meta.Flattened:output_type -> pstorage.meta.v1.FlattenedReply
+	82,  // 282: pstorage.meta.v1.Meta.ListPending:output_type -> pstorage.meta.v1.ListPendingReply
+	7,   // 283: pstorage.meta.v1.Meta.SetIncoming:output_type -> pstorage.meta.v1.FileInfo
+	7,   // 284: pstorage.meta.v1.Meta.SetSchedule:output_type -> pstorage.meta.v1.FileInfo
+	7,   // 285: pstorage.meta.v1.Meta.SetQuota:output_type -> pstorage.meta.v1.FileInfo
+	87,  // 286: pstorage.meta.v1.Meta.Orders:output_type -> pstorage.meta.v1.Order
+	89,  // 287: pstorage.meta.v1.Meta.Hold:output_type -> pstorage.meta.v1.HoldReply
+	91,  // 288: pstorage.meta.v1.Meta.SnapshotFlushed:output_type -> pstorage.meta.v1.SnapshotFlushedReply
+	96,  // 289: pstorage.meta.v1.Meta.Status:output_type -> pstorage.meta.v1.StatusReply
+	134, // 290: pstorage.meta.v1.Meta.SetExport:output_type -> pstorage.meta.v1.Export
+	137, // 291: pstorage.meta.v1.Meta.DeleteExport:output_type -> pstorage.meta.v1.DeleteExportReply
+	145, // 292: pstorage.meta.v1.Meta.ListExports:output_type -> pstorage.meta.v1.ListExportsReply
+	139, // 293: pstorage.meta.v1.Meta.BindNbdClient:output_type -> pstorage.meta.v1.BindNbdClientReply
+	143, // 294: pstorage.meta.v1.Meta.UnbindNbdClient:output_type -> pstorage.meta.v1.UnbindNbdClientReply
+	143, // 295: pstorage.meta.v1.Meta.UnblockNbdClient:output_type -> pstorage.meta.v1.UnbindNbdClientReply
+	142, // 296: pstorage.meta.v1.Meta.ListClaims:output_type -> pstorage.meta.v1.Claims
+	143, // 297: pstorage.meta.v1.Meta.ClearClaims:output_type -> pstorage.meta.v1.UnbindNbdClientReply
+	147, // 298: pstorage.meta.v1.Meta.SetConfig:output_type -> pstorage.meta.v1.SetConfigReply
+	149, // 299: pstorage.meta.v1.Meta.CreateServer:output_type -> pstorage.meta.v1.CreateServerReply
+	110, // 300: pstorage.meta.v1.Meta.Members:output_type -> pstorage.meta.v1.MembersReply
+	112, // 301: pstorage.meta.v1.Meta.JoinMds:output_type -> pstorage.meta.v1.JoinMdsReply
+	115, // 302: pstorage.meta.v1.Meta.PresentMds:output_type -> pstorage.meta.v1.PresentMdsReply
+	133, // 303: pstorage.meta.v1.Meta.RemoveMds:output_type -> pstorage.meta.v1.RemoveMdsReply
+	117, // 304: pstorage.meta.v1.Meta.ListNodes:output_type -> pstorage.meta.v1.ListNodesReply
+	120, // 305: pstorage.meta.v1.Meta.RevokeNode:output_type -> pstorage.meta.v1.RevokeNodeReply
+	122, // 306: pstorage.meta.v1.Meta.CreateToken:output_type -> pstorage.meta.v1.CreateTokenReply
+	124, // 307: pstorage.meta.v1.Meta.ListTokens:output_type -> pstorage.meta.v1.ListTokensReply
+	127, // 308: pstorage.meta.v1.Meta.RevokeToken:output_type -> pstorage.meta.v1.RevokeTokenReply
+	131, // 309: pstorage.meta.v1.Meta.RotateAuthority:output_type -> pstorage.meta.v1.RotateAuthorityReply
+	129, // 310: pstorage.meta.v1.Meta.SetProtection:output_type -> pstorage.meta.v1.SetProtectionReply
+	151, // 311: pstorage.meta.v1.Meta.RemoveServers:output_type -> pstorage.meta.v1.RemoveServersReply
+	166, // 312: pstorage.meta.v1.ChunkServers.Attach:output_type -> pstorage.meta.v1.ToServer
+	212, // 313: pstorage.meta.v1.ChunkServers.LocatePack:output_type -> pstorage.pack.v1.Located
+	154, // 314: pstorage.meta.v1.ChunkServers.Starting:output_type -> pstorage.meta.v1.StartingReply
+	253, // [253:315] is the sub-list for method output_type
+	191, // [191:253] is the sub-list for method input_type
+	191, // [191:191] is the sub-list for extension type_name
+	191, // [191:191] is the sub-list for extension extendee
+	0,   // [0:191] is the sub-list for field type_name
 }
 
 func init() { file_meta_metapb_meta_proto_init() }
@@ -16368,7 +16612,7 @@ func file_meta_metapb_meta_proto_init() {
 	file_meta_metapb_meta_proto_msgTypes[83].OneofWrappers = []any{}
 	file_meta_metapb_meta_proto_msgTypes[97].OneofWrappers = []any{}
 	file_meta_metapb_meta_proto_msgTypes[123].OneofWrappers = []any{}
-	file_meta_metapb_meta_proto_msgTypes[148].OneofWrappers = []any{
+	file_meta_metapb_meta_proto_msgTypes[151].OneofWrappers = []any{
 		(*FromServer_Register)(nil),
 		(*FromServer_Inventory)(nil),
 		(*FromServer_Heartbeat)(nil),
@@ -16378,13 +16622,13 @@ func file_meta_metapb_meta_proto_init() {
 		(*FromServer_Scrubbed)(nil),
 		(*FromServer_Question)(nil),
 	}
-	file_meta_metapb_meta_proto_msgTypes[150].OneofWrappers = []any{}
-	file_meta_metapb_meta_proto_msgTypes[158].OneofWrappers = []any{
+	file_meta_metapb_meta_proto_msgTypes[153].OneofWrappers = []any{}
+	file_meta_metapb_meta_proto_msgTypes[161].OneofWrappers = []any{
 		(*ToServer_Admission)(nil),
 		(*ToServer_Command)(nil),
 		(*ToServer_Duplicate)(nil),
 	}
-	file_meta_metapb_meta_proto_msgTypes[163].OneofWrappers = []any{
+	file_meta_metapb_meta_proto_msgTypes[166].OneofWrappers = []any{
 		(*Command_Prepare)(nil),
 		(*Command_BumpVersions)(nil),
 		(*Command_Demote)(nil),
@@ -16408,7 +16652,7 @@ func file_meta_metapb_meta_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_meta_metapb_meta_proto_rawDesc), len(file_meta_metapb_meta_proto_rawDesc)),
 			NumEnums:      5,
-			NumMessages:   189,
+			NumMessages:   192,
 			NumExtensions: 0,
 			NumServices:   2,
 		},

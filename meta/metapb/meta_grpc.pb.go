@@ -66,6 +66,8 @@ const (
 	Meta_BindNbdClient_FullMethodName    = "/pstorage.meta.v1.Meta/BindNbdClient"
 	Meta_UnbindNbdClient_FullMethodName  = "/pstorage.meta.v1.Meta/UnbindNbdClient"
 	Meta_UnblockNbdClient_FullMethodName = "/pstorage.meta.v1.Meta/UnblockNbdClient"
+	Meta_ListClaims_FullMethodName       = "/pstorage.meta.v1.Meta/ListClaims"
+	Meta_ClearClaims_FullMethodName      = "/pstorage.meta.v1.Meta/ClearClaims"
 	Meta_SetConfig_FullMethodName        = "/pstorage.meta.v1.Meta/SetConfig"
 	Meta_CreateServer_FullMethodName     = "/pstorage.meta.v1.Meta/CreateServer"
 	Meta_Members_FullMethodName          = "/pstorage.meta.v1.Meta/Members"
@@ -144,12 +146,15 @@ type MetaClient interface {
 	SetExport(ctx context.Context, in *SetExportRequest, opts ...grpc.CallOption) (*Export, error)
 	DeleteExport(ctx context.Context, in *DeleteExportRequest, opts ...grpc.CallOption) (*DeleteExportReply, error)
 	ListExports(ctx context.Context, in *ListExportsRequest, opts ...grpc.CallOption) (*ListExportsReply, error)
-	// BindNbdClient records a binding, unless the client has one to other data. Below level 14, it records nothing.
+	// BindNbdClient stores a claim of any protocol, unless the client has one to other data. Below level 14, it stores nothing.
 	BindNbdClient(ctx context.Context, in *NbdBinding, opts ...grpc.CallOption) (*BindNbdClientReply, error)
-	// UnbindNbdClient deletes a binding if it still has this owner.
+	// UnbindNbdClient deletes a claim if it still has this owner.
 	UnbindNbdClient(ctx context.Context, in *NbdBinding, opts ...grpc.CallOption) (*UnbindNbdClientReply, error)
-	// UnblockNbdClient deletes a binding of any owner, and fails unless it has caused a refusal.
+	// UnblockNbdClient deletes a claim of any owner, and fails unless it is stale.
 	UnblockNbdClient(ctx context.Context, in *NbdBinding, opts ...grpc.CallOption) (*UnbindNbdClientReply, error)
+	ListClaims(ctx context.Context, in *ListClaimsRequest, opts ...grpc.CallOption) (*Claims, error)
+	// ClearClaims deletes the claims that still have their owners.
+	ClearClaims(ctx context.Context, in *Claims, opts ...grpc.CallOption) (*UnbindNbdClientReply, error)
 	SetConfig(ctx context.Context, in *SetConfigRequest, opts ...grpc.CallOption) (*SetConfigReply, error)
 	CreateServer(ctx context.Context, in *CreateServerRequest, opts ...grpc.CallOption) (*CreateServerReply, error)
 	// Metadata servers. Every server answers Members, as far as it knows them; the leader answers the others.
@@ -616,6 +621,26 @@ func (c *metaClient) UnblockNbdClient(ctx context.Context, in *NbdBinding, opts 
 	return out, nil
 }
 
+func (c *metaClient) ListClaims(ctx context.Context, in *ListClaimsRequest, opts ...grpc.CallOption) (*Claims, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(Claims)
+	err := c.cc.Invoke(ctx, Meta_ListClaims_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *metaClient) ClearClaims(ctx context.Context, in *Claims, opts ...grpc.CallOption) (*UnbindNbdClientReply, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(UnbindNbdClientReply)
+	err := c.cc.Invoke(ctx, Meta_ClearClaims_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
 func (c *metaClient) SetConfig(ctx context.Context, in *SetConfigRequest, opts ...grpc.CallOption) (*SetConfigReply, error) {
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
 	out := new(SetConfigReply)
@@ -818,12 +843,15 @@ type MetaServer interface {
 	SetExport(context.Context, *SetExportRequest) (*Export, error)
 	DeleteExport(context.Context, *DeleteExportRequest) (*DeleteExportReply, error)
 	ListExports(context.Context, *ListExportsRequest) (*ListExportsReply, error)
-	// BindNbdClient records a binding, unless the client has one to other data. Below level 14, it records nothing.
+	// BindNbdClient stores a claim of any protocol, unless the client has one to other data. Below level 14, it stores nothing.
 	BindNbdClient(context.Context, *NbdBinding) (*BindNbdClientReply, error)
-	// UnbindNbdClient deletes a binding if it still has this owner.
+	// UnbindNbdClient deletes a claim if it still has this owner.
 	UnbindNbdClient(context.Context, *NbdBinding) (*UnbindNbdClientReply, error)
-	// UnblockNbdClient deletes a binding of any owner, and fails unless it has caused a refusal.
+	// UnblockNbdClient deletes a claim of any owner, and fails unless it is stale.
 	UnblockNbdClient(context.Context, *NbdBinding) (*UnbindNbdClientReply, error)
+	ListClaims(context.Context, *ListClaimsRequest) (*Claims, error)
+	// ClearClaims deletes the claims that still have their owners.
+	ClearClaims(context.Context, *Claims) (*UnbindNbdClientReply, error)
 	SetConfig(context.Context, *SetConfigRequest) (*SetConfigReply, error)
 	CreateServer(context.Context, *CreateServerRequest) (*CreateServerReply, error)
 	// Metadata servers. Every server answers Members, as far as it knows them; the leader answers the others.
@@ -979,6 +1007,12 @@ func (UnimplementedMetaServer) UnbindNbdClient(context.Context, *NbdBinding) (*U
 }
 func (UnimplementedMetaServer) UnblockNbdClient(context.Context, *NbdBinding) (*UnbindNbdClientReply, error) {
 	return nil, status.Error(codes.Unimplemented, "method UnblockNbdClient not implemented")
+}
+func (UnimplementedMetaServer) ListClaims(context.Context, *ListClaimsRequest) (*Claims, error) {
+	return nil, status.Error(codes.Unimplemented, "method ListClaims not implemented")
+}
+func (UnimplementedMetaServer) ClearClaims(context.Context, *Claims) (*UnbindNbdClientReply, error) {
+	return nil, status.Error(codes.Unimplemented, "method ClearClaims not implemented")
 }
 func (UnimplementedMetaServer) SetConfig(context.Context, *SetConfigRequest) (*SetConfigReply, error) {
 	return nil, status.Error(codes.Unimplemented, "method SetConfig not implemented")
@@ -1810,6 +1844,42 @@ func _Meta_UnblockNbdClient_Handler(srv interface{}, ctx context.Context, dec fu
 	return interceptor(ctx, in, info, handler)
 }
 
+func _Meta_ListClaims_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(ListClaimsRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(MetaServer).ListClaims(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Meta_ListClaims_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(MetaServer).ListClaims(ctx, req.(*ListClaimsRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+func _Meta_ClearClaims_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(Claims)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(MetaServer).ClearClaims(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Meta_ClearClaims_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(MetaServer).ClearClaims(ctx, req.(*Claims))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
 func _Meta_SetConfig_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
 	in := new(SetConfigRequest)
 	if err := dec(in); err != nil {
@@ -2236,6 +2306,14 @@ var Meta_ServiceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "UnblockNbdClient",
 			Handler:    _Meta_UnblockNbdClient_Handler,
+		},
+		{
+			MethodName: "ListClaims",
+			Handler:    _Meta_ListClaims_Handler,
+		},
+		{
+			MethodName: "ClearClaims",
+			Handler:    _Meta_ClearClaims_Handler,
 		},
 		{
 			MethodName: "SetConfig",

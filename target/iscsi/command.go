@@ -131,10 +131,14 @@ func (s *session) prepare(t *task, p pdu) {
 	switch at := t.path.awaitOpen(); {
 	case at == nil:
 		s.answerUnopened(t)
-	case !s.admits(t.path, at, t.CDB[:]):
+	case !t.path.admits(at, t.CDB[:]):
 		scsi.Replaced(&t.Task, &t.path.warned, t.lun == 0, s.lunIDs()...)
 	default:
+		claimed := t.path.isClaimed(at, t.CDB[:])
 		at.nexus.Prepare(&t.Task)
+		if !claimed && t.Status == scsi.Good {
+			t.Refuse(scsi.Busy)
+		}
 		if s.role.isStale(p.header) && t.Status == scsi.Good && (t.InMax == 0 || t.OutMax > 0) {
 			s.refuseStale(t)
 		}

@@ -68,7 +68,7 @@
 //     command can undo a write that the new session has had acknowledged, and a volume that hangs
 //     does not keep the initiator from the others.
 //   - If an initiator port knows a volume by a LUN, that LUN leads to no other volume for it until
-//     it has logged out, or begins like a host that was restarted (mapping.go). Otherwise it would
+//     it has logged out, or begins like a host that was restarted (claims.go). Otherwise it would
 //     write the data of one volume to the other.
 //   - The memory that a client can make this package hold is limited, whether or not it reads or
 //     sends: commands by the CmdSN window, their buffers by the budget, other replies because no
@@ -103,7 +103,7 @@
 //	session.mu          never those of two sessions at once
 //	those of scsi.LU, and budget.mu
 //
-// No lock is taken under mappings.mu, nor under reservationRecord.mu, which is held while the
+// No lock is taken under reservationRecord.mu, which is held while the
 // reservations of a volume are loaded or saved. The fields that belong to one goroutine are grouped
 // so in session.
 //

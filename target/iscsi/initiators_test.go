@@ -1,23 +1,16 @@
 package iscsi
 
 import (
+	"context"
 	"errors"
 	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
 
+	"pstorage/internal/claim"
 	"pstorage/target/scsi"
 )
-
-// keeping returns the saved records of new volumes, which no initiator has identified.
-func keeping(volumes ...string) *memoryReservations {
-	m := newMemoryReservations()
-	for _, v := range volumes {
-		m.m[shelfID(v)] = scsi.ReservationState{KnowsAll: true}
-	}
-	return m
-}
 
 func shelfID(volume string) (id [16]byte) {
 	copy(id[:], volume)
@@ -25,19 +18,19 @@ func shelfID(volume string) (id [16]byte) {
 }
 
 // served runs a restarted server, whose public target has a volume as LUN 0.
-func served(t *testing.T, store scsi.Reservations, volume string, f func(t *testing.T, p *portal)) {
+func served(t *testing.T, store claim.Store, volume string, f func(t *testing.T, p *portal)) {
 	t.Helper()
 	targets, err := NewMemoryTargets(TargetInfo{Name: public, LUNs: []LUN{{Number: 0, Volume: volume}}},
 		TargetInfo{Name: DefaultPrefix + volume, LUNs: []LUN{{Number: volumeLUN, Volume: volume}}})
 	if err != nil {
 		t.Fatal(err)
 	}
-	within(t, Config{Targets: targets, Reservations: store}, f)
+	within(t, Config{Targets: targets, Claims: store}, f)
 }
 
 // The LUN gets another volume while no server runs, and another host uses that volume first.
 func TestWhoComesBackByItselfGetsNoDiskThatItHasNotIdentified(t *testing.T) {
-	store := keeping("disk", "other")
+	store := &claim.Memory{}
 	found := func(want uint16) func(*testing.T, *portal) {
 		return func(_ *testing.T, p *portal) {
 			c := p.resume()
@@ -75,7 +68,7 @@ func TestWhoComesBackByItselfGetsNoDiskThatItHasNotIdentified(t *testing.T) {
 // An administrator adds a LUN for a host that was logged in long before, perhaps to earlier
 // servers.
 func TestALUNThatIsFoundDuringASessionIsKnownLater(t *testing.T) {
-	store := keeping("disk")
+	store := &claim.Memory{}
 	for _, asks := range []bool{true, false} {
 		served(t, store, "disk", func(_ *testing.T, p *portal) {
 			c := p.resume()
@@ -91,7 +84,7 @@ func TestALUNThatIsFoundDuringASessionIsKnownLater(t *testing.T) {
 // For volumes that an earlier version has served there is no record of their initiators. No
 // initiator is interrupted because of that.
 func TestHostsOfAnEarlierVersionGoOn(t *testing.T) {
-	store := newMemoryReservations()
+	store := &claim.Memory{}
 	served(t, store, "disk", func(_ *testing.T, p *portal) {
 		c, _ := p.again()
 		c.expectSense(c.at(0, tur(), 0, nil), 6, 0x2900)
@@ -101,101 +94,78 @@ func TestHostsOfAnEarlierVersionGoOn(t *testing.T) {
 		c.expectSense(c.at(0, tur(), 0, nil), 6, 0x2900)
 		c.expectStatus(0, scsi.Good)
 	})
-	if s := store.m[shelfID("disk")]; s.KnowsAll || len(s.Known) > 0 {
-		t.Errorf("kept: %+v", s)
-	}
 }
 
 // deaf saves nothing until it is told to.
 type deaf struct {
-	*memoryReservations
+	claim.Memory
 	receives atomic.Bool
 }
 
-func (d *deaf) Save(volume [16]byte, s scsi.ReservationState) error {
+func (d *deaf) Add(ctx context.Context, c claim.Claim) (string, error) {
 	if !d.receives.Load() {
-		return errors.New("no answer")
+		return "", errors.New("no answer")
 	}
-	return d.memoryReservations.Save(volume, s)
+	return d.Memory.Add(ctx, c)
 }
 
-// Otherwise a host could use a disk, and count as one that has not identified it when it logs in
-// again.
-func TestNoInitiatorUsesADiskBeforeItIsKeptThatItKnowsIt(t *testing.T) {
-	store := &deaf{memoryReservations: keeping("disk", "other")}
-	targets, err := NewMemoryTargets(TargetInfo{Name: public, LUNs: []LUN{{Number: 0, Volume: "disk"}, {Number: 300, Volume: "third"}}})
-	if err != nil {
-		t.Fatal(err)
-	}
-	within(t, Config{Targets: targets, Reservations: store}, func(t *testing.T, p *portal) {
-		p.shelf.put("third", p.shelf.devs["other"], nil) // without a complete record of its initiators
-		c, _ := p.again()
-		c.expectSense(c.at(300, tur(), 0, nil), 6, 0x2900)
-		c.expectStatus(0, scsi.Busy)
-		store.receives.Store(true)
-		time.Sleep(maxReopenDelay)
-		synctest.Wait()
-		if s := store.m[shelfID("disk")]; len(s.Known) != 1 {
-			t.Errorf("kept: %+v", s)
-		}
-		c.expectSense(c.at(0, tur(), 0, nil), 6, 0x2900)
-	})
-}
-
-// The initiator chooses the names of its ports, and may have several sessions with one name.
-func TestAnInitiatorThatHasAnotherSessionIsKnownOn(t *testing.T) {
-	store := keeping("disk")
-	targets, err := NewMemoryTargets(TargetInfo{Name: public, LUNs: []LUN{{Number: 0, Volume: "disk"}}},
-		TargetInfo{Name: DefaultPrefix + "disk", LUNs: []LUN{{Number: volumeLUN, Volume: "disk"}}})
-	if err != nil {
-		t.Fatal(err)
-	}
-	within(t, Config{Targets: targets, Reservations: store}, func(t *testing.T, p *portal) {
-		c, _ := p.again()
-		for i, other := range []*client{p.session(), c} {
-			other.send(other.logout(), nil)
-			other.receive()
-			other.closed()
-			synctest.Wait()
-			if s := store.m[shelfID("disk")]; len(s.Known) != 1-i {
-				t.Errorf("after logout %d: %+v", i, s)
-			}
-		}
-	})
-}
-
-// An initiator that has logged out has no disk of the target any more. So the record does not grow
-// with every login.
-func TestAnInitiatorThatLogsOutIsForgotten(t *testing.T) {
-	store := keeping("disk")
+// Otherwise a host could use a disk, and then be given another one when it logs in again.
+func TestNoInitiatorUsesADiskBeforeItsClaimIsStored(t *testing.T) {
+	store := &deaf{}
 	served(t, store, "disk", func(t *testing.T, p *portal) {
-		for range 3 {
-			c, _ := p.again()
-			c.expectSense(c.at(0, tur(), 0, nil), 6, 0x2900)
-			if s := store.m[shelfID("disk")]; len(s.Known) != 1 {
-				t.Errorf("logged in: %+v", s)
+		c, _ := p.again()
+		c.expectSense(c.at(0, tur(), 0, nil), 6, 0x2900)
+		for claims, cdb := range [][]byte{tur(), write10(0, 1)} {
+			send := func() byte { return c.at(0, cdb, 0, pattern(512*claims, 1)).header[3] }
+			if status := send(); status != scsi.Busy {
+				t.Errorf("command %x without a claim: status %02x", cdb[0], status)
 			}
-			c.send(c.logout(), nil)
-			c.receive()
-			c.closed()
-			synctest.Wait()
-			if s := store.m[shelfID("disk")]; len(s.Known) != 0 || !s.KnowsAll {
-				t.Errorf("logged out: %+v", s)
+			store.receives.Store(true)
+			time.Sleep(maxReopenDelay)
+			if status := send(); status != scsi.Good || store.Len() != claims+1 {
+				t.Errorf("command %x with %d claims: status %02x", cdb[0], store.Len(), status)
 			}
+			store.receives.Store(false)
+		}
+		if r := c.at(0, write10(0, 1), 0, pattern(512, 1)); r.header[3] != scsi.Good {
+			t.Error("a later write needs the store")
+		}
+	})
+}
+
+// An initiator that has logged out of its last path has no disk of the target any more.
+func TestTheClaimsOfAnInitiatorEndWithItsLogouts(t *testing.T) {
+	store := &claim.Memory{}
+	const first, second = "\x00first", "\x00other"
+	served(t, store, "disk", func(_ *testing.T, p *portal) { p.client().loginAs(first).writeLUN0() })
+	served(t, store, "disk", func(t *testing.T, p *portal) {
+		resumed, other := p.client().loginWith(first, 77), p.client().loginAs(second)
+		other.writeLUN0()
+		for i, c := range []*client{resumed, other} {
+			c.logOut()
+			if want := 2 - 2*i; store.Len() != want {
+				t.Errorf("%d claims after logout %d, want %d", store.Len(), i, want)
+			}
+		}
+		p.client().loginAs(first).writeLUN0()
+	})
+	served(t, store, "disk", func(t *testing.T, p *portal) {
+		if p.client().loginWith(first, 77).logOut(); store.Len() > 0 {
+			t.Errorf("%d claims after a reconnection and a logout", store.Len())
 		}
 	})
 }
 
 // Not every initiator continues its sequence numbers when it reconnects.
 func TestABlockOutlastsTheServerWhateverTheLogin(t *testing.T) {
-	store := keeping("disk", "other")
+	store := &claim.Memory{}
 	reconnect := func(_ *testing.T, p *portal) {
 		c, _ := p.again()
 		c.expectSense(c.at(0, write10(0, 1), 0, pattern(512, 1)), 6, 0x3f0e)
 		synctest.Wait()
 	}
 	targets := registry(t)
-	within(t, Config{Targets: targets, Reservations: store}, func(t *testing.T, p *portal) {
+	within(t, Config{Targets: targets, Claims: store}, func(t *testing.T, p *portal) {
 		p.several().conn.Close()
 		synctest.Wait()
 		p.remap(targets, "other", "disk")

@@ -50,8 +50,7 @@ type login struct {
 	info      *TargetInfo
 	tag       uint16 // of the target port group
 	discovery bool
-	resumed   bool // the initiator continues an earlier session
-	software  software
+	resumed   bool              // the initiator continues an earlier session
 	admitted  bool              // admit has checked the names
 	names     map[string]string // by key, as the initiator has sent them
 	chap      chap
@@ -154,7 +153,6 @@ func (l *login) first(h header) {
 	l.cid = binary.BigEndian.Uint16(h[20:])
 	l.cmdSN = h.cmdSN()
 	l.resumed = h.u32(28) > 1 && l.cmdSN > 1 // ExpStatSN: Linux continues both numbers of the lost connection; QEMU begins with 1 and any number
-	l.software = softwareOf(h)
 	l.stage = h[1] >> 2 & 3
 	if h[3] != 0 { // VersionMin
 		l.failed = loginVersion

@@ -7,6 +7,7 @@ import (
 	"testing"
 	"testing/synctest"
 
+	"pstorage/internal/claim"
 	"pstorage/target/scsi"
 )
 
@@ -179,38 +180,16 @@ func TestAVolumeThatAnotherHostHoldsIsNotNew(t *testing.T) {
 	})
 }
 
-func TestWhatInitiatorsKnowIsBounded(t *testing.T) {
-	var m mappings
-	first := m.use(nexusName{initiator: "first"})
-	first.admits(firstUse{})
-	first.leave()
-	stays := m.use(nexusName{initiator: "stays"})
-	stays.admits(firstUse{})
-	for i := range maxMappings {
-		x := m.use(nexusName{tag: uint16(i), target: string(rune(i >> 16)), initiator: "other"})
-		x.admits(firstUse{number: i})
-		x.leave()
-	}
-	if m.held > maxMappings || len(m.all) > maxMappings+1 || m.all[first.name] != nil || m.all[stays.name] != stays {
-		t.Errorf("%d LUNs of %d initiators are remembered", m.held, len(m.all))
-	}
-	nobody := m.use(nexusName{initiator: "nobody"})
-	nobody.leave()
-	if m.all[nobody.name] != nil {
-		t.Error("an initiator that has used nothing is remembered")
-	}
-}
-
 // The server to which the initiator logs in again remembers nothing, and other hosts have used the
 // volume meanwhile.
 func TestWhoMeansAnotherVolumeIsKeptWithIt(t *testing.T) {
-	store := newMemoryReservations()
+	store := &claim.Memory{}
 	cfg := func() Config {
 		targets, err := NewMemoryTargets(TargetInfo{Name: public, LUNs: []LUN{{Number: 0, Volume: "disk"}, {Number: 300, Volume: "other"}}})
 		if err != nil {
 			t.Fatal(err)
 		}
-		return Config{Targets: targets, Reservations: store}
+		return Config{Targets: targets, Claims: store}
 	}
 	first := cfg()
 	within(t, first, func(t *testing.T, p *portal) {

@@ -28,7 +28,7 @@ type LUNSettings struct {
 	// Masked limits the LUN to the members of Groups. The widest of an initiator's rights counts.
 	Masked bool
 	Groups []Access
-	// Unblocked are the initiators that have removed an earlier disk with this number (mapping.go).
+	// Unblocked are the initiators that have removed an earlier disk with this number (claims.go).
 	Unblocked []string
 	// Size is that of the volume, for standby paths.
 	Size int64

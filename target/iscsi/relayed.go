@@ -87,14 +87,10 @@ func (r *relayed) execute(u *unit, reply *forwardpb.RelayReply) error {
 	if !time.Now().Before(r.expires) {
 		return errExpired
 	}
-	switch key := recordKey(&r.info, r.Port, uint16(r.Tag)); r.Kind {
+	switch r.Kind {
 	case forwardpb.Relayed_COMMAND:
 		return r.command(u, reply)
-	case forwardpb.Relayed_LOAD_RECOGNITION:
-		reply.Recognition = uint32(u.lu.InitiatorRecognition(key))
-	case forwardpb.Relayed_SAVE_RECOGNITION:
-		u.lu.SetRecognition(key, scsi.Recognition(r.Recognition))
-		return u.lu.SaveRecognitions()
+	case forwardpb.Relayed_LOAD_RECOGNITION, forwardpb.Relayed_SAVE_RECOGNITION: // to a host of 0.5, nothing is recorded
 	case forwardpb.Relayed_CLEAR_TASKS, forwardpb.Relayed_RESET:
 		if r.lun.observer {
 			return errNoPath

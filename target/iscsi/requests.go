@@ -8,6 +8,8 @@ import (
 	"net/netip"
 	"strings"
 	"time"
+
+	"pstorage/internal/retry"
 )
 
 // nopOut answers a ping with the ping's data, unless too many replies wait to be read. A NOP-Out
@@ -81,7 +83,7 @@ func (s *session) logout(p pdu) error {
 		s.logoutDone(tag, logoutNoRecovery, false)
 	default:
 		s.leaving = true
-		s.logOut()
+		retry.Wait(s.endClaims(true), claimTimeout) // the next login must not find them
 		s.abortAll(func() { s.logoutDone(tag, logoutDone, true) })
 	}
 	return nil

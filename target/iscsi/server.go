@@ -14,6 +14,7 @@ import (
 
 	"pstorage/blockstore/block"
 	"pstorage/cs/wire/polling"
+	"pstorage/internal/claim"
 	"pstorage/internal/openfiles"
 	"pstorage/internal/retry"
 	"pstorage/target/scsi"
@@ -56,6 +57,8 @@ type Config struct {
 
 	// Reservations saves persistent reservations; nil: they are lost with the server.
 	Reservations scsi.Reservations
+	// Claims keeps the claims of initiators; nil: they are lost with the server.
+	Claims claim.Store
 	// Relay is required if a target can be on standby.
 	Relay Relay
 }
@@ -87,6 +90,9 @@ func (c *Config) setDefaults() {
 	if c.Watch == nil {
 		c.Watch = func(string) {}
 	}
+	if c.Claims == nil {
+		c.Claims = &claim.Memory{}
+	}
 	if c.Reservations == nil {
 		c.Reservations = newMemoryReservations()
 	}
@@ -100,7 +106,7 @@ type Server struct {
 	budget   budget
 	overflow overflow
 	records  sync.Map // *reservationRecord, by volume id
-	mappings mappings
+	claims   claim.Tracker
 	ctx      context.Context // ends with Shutdown
 	cancel   context.CancelFunc
 
@@ -125,6 +131,7 @@ func New(cfg Config) *Server {
 		listeners: map[net.Listener]struct{}{}, conns: map[net.Conn]struct{}{},
 		sessions: map[uint16]*session{}, targets: map[string]*target{}, units: map[string]*unit{}, working: map[*unit]chan struct{}{},
 	}
+	s.claims.Store = cfg.Claims
 	s.budget.free = cfg.TotalBytes
 	s.overflow.free.Store(cfg.TotalBytes / 2)
 	s.ctx, s.cancel = context.WithCancel(context.Background())

@@ -76,14 +76,11 @@ type session struct {
 	isid     [6]byte
 	tag      uint16 // of the target port group
 	who      principal
-	record   string // the key of the session's port in the records of volumes
+	claimant string // the session's port in its claims
 	tsih     uint16
 	cid      uint16
 	target   *target        // nil: discovery
-	mapping  *mapping       // which disks the initiator knows by the target's LUNs; nil: discovery
 	resumed  bool           // the initiator continues an earlier session
-	software software       // of the initiator
-	scans    bool           // libiscsi has begun a LUN as on a first connection; only the reader uses it
 	quiesced chan struct{}  // closed when the session begins no further command
 	done     chan struct{}  // closed when the session has ended completely
 	ways     sync.WaitGroup // paths that are not closed yet
@@ -114,6 +111,7 @@ type session struct {
 	drained          sync.Cond          // something left the outbox, or the session broke
 	paths            map[int]*path      // by LUN; changed by the reader, which alone may read it without mu
 	unclosed         map[*path]struct{} // those, and earlier paths that may still have commands
+	claims           sessionClaims
 	expCmdSN         uint32
 	maxCmdSN         uint32
 	statSN           uint32
@@ -148,12 +146,11 @@ func newSession(l *login, tgt *target) *session {
 		srv: l.srv, log: l.srv.log, conn: l.conn, params: l.params, port: l.port(), isid: l.isid,
 		tag: l.tag, who: principal{name: l.initiator, user: l.chap.user}, cid: l.cid, target: tgt, resumed: l.resumed,
 		quiesced: make(chan struct{}), done: make(chan struct{}), now: time.Now, since: time.Now(), abandon: func() {}, paths: map[int]*path{},
-		unclosed: map[*path]struct{}{}, software: l.software,
+		unclosed: map[*path]struct{}{}, claims: sessionClaims{known: map[int]content{}},
 	}
 	s.params.settle()
 	if tgt != nil {
-		s.who, s.record = l.info.principal(l.initiator, l.chap.user), recordKey(l.info, s.port, s.tag)
-		s.mapping = s.srv.mappings.use(nexusName{tgt.name, s.tag, s.port})
+		s.who, s.claimant = l.info.principal(l.initiator, l.chap.user), claimantOf(l.info, s.port, s.tag)
 	}
 	s.drained.L = &s.mu
 	return s
@@ -240,9 +237,9 @@ func (s *session) run() {
 func (s *session) leave() {
 	s.quiesce()
 	s.ways.Wait()
+	<-s.endClaims(false)
 	s.srv.removeSession(s)
 	if s.target != nil {
-		s.mapping.leave()
 		s.target.leave(s)
 	}
 	close(s.done)

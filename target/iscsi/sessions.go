@@ -44,19 +44,41 @@ func (s *Server) Sessions(target string) (list []SessionInfo) {
 
 func (s *session) describe() SessionInfo {
 	info := s.target.info.Load()
-	former := s.mapping.former(info)
+	former := s.formerDisks(info)
 	return SessionInfo{Initiator: s.who.name, ISID: s.isid, Address: s.conn.RemoteAddr().String(), Portal: s.conn.LocalAddr().String(),
 		Account: s.who.user, Since: s.since, Problem: s.problem(info, former), Former: former}
 }
 
-// problem describes the LUNs that the initiator knows as other disks (mapping.go), or lacks the
-// account for.
+// formerDisks returns SessionInfo.Former.
+func (s *session) formerDisks(info *TargetInfo) map[int]uint64 {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	former := map[int]uint64{}
+	for number, known := range s.claims.known {
+		former[number] = known.state
+	}
+	for _, l := range info.LUNs {
+		if l.Contents == 0 || l.Contents == former[l.Number] {
+			delete(former, l.Number)
+		}
+	}
+	if len(former) == 0 {
+		return nil
+	}
+	return former
+}
+
+// problem describes the LUNs that the initiator knows as other disks, or lacks the account for.
 func (s *session) problem(info *TargetInfo, former map[int]uint64) string {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	var blocked []int
 	for number, p := range s.paths {
-		if _, changed := former[number]; p.isBlocked() || changed && (p.late || s.resumed) && !p.isUnblocked() {
+		_, changed := former[number]
+		if at := p.openLUN.Load(); at != nil && at.claims != nil && s.resumed {
+			changed = changed || at.claims.isSuspected() && at.claims.suspicion == holdsOldDisk
+		}
+		if p.isBlocked() || changed && !p.isUnblocked() {
 			blocked = append(blocked, number)
 		}
 	}
@@ -92,4 +114,18 @@ func (s *Server) Drain(ctx context.Context, target *TargetInfo) error {
 		return err
 	}
 	return s.awaitHalted(ctx, target.has)
+}
+
+// lunIDs lists the session's LUNs in the eight-byte form, sorted, except those that are blocked.
+func (s *session) lunIDs() (ids []uint64) {
+	luns := s.target.info.Load().lunsFor(s.who)
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	for _, l := range luns {
+		if p := s.paths[l.Number]; p == nil || !p.isBlocked() {
+			ids = append(ids, lunID(l.Number))
+		}
+	}
+	slices.Sort(ids)
+	return ids
 }

@@ -7,7 +7,6 @@ import (
 	"sync/atomic"
 
 	"pstorage/blockstore/block"
-	"pstorage/internal/chanmutex"
 	"pstorage/target/forward/forwardpb"
 	"pstorage/target/scsi"
 )
@@ -26,26 +25,20 @@ var errNotRelayed = errors.New("the active host did not accept the request")
 type standIn struct {
 	path     *path
 	clearing atomic.Bool
-
-	saving      chanmutex.Mutex // held during a save, so that saves arrive in order
-	recognition atomic.Uint32   // of the path's initiator port
 }
 
 // openStandby returns the unit of a standby path. An initiator that has used the LUN here gets it
 // without the owner, so that a host which gives up a target can say so at once.
 func (p *path) openStandby() (*unit, error) {
 	in := &standIn{path: p}
-	in.SetRecognition("", scsi.Unidentified)
-	if !p.sess.mapping.knows(p.lun.Number) {
-		reply, err := in.send(&forwardpb.Relayed{Kind: forwardpb.Relayed_LOAD_RECOGNITION})
-		if err != nil {
+	if _, used := p.knownDisk(); !used { // the owner has to accept the path
+		if _, err := in.send(&forwardpb.Relayed{Kind: forwardpb.Relayed_LOAD_RECOGNITION}); err != nil {
 			return nil, fmt.Errorf("LUN %d: %w", p.lun.Number, err)
 		}
-		in.recognition.Store(reply.Recognition)
 	}
 	info := block.VolumeInfo{ID: p.lun.ID, Contents: p.lun.Contents}
 	u := newUnit(p.sess.target.name, p.lun)
-	u.dev, u.recognitions, u.standIn, u.content, u.refs = in, in, in, contentOf(info), 1
+	u.dev, u.standIn, u.content, u.refs = in, in, contentOf(info), 1
 	u.lu = scsi.NewLU(in, info, scsi.Options{BlockSize: u.geometry.block, Owner: in.execute})
 	close(u.opened)
 	return u, nil
@@ -89,22 +82,6 @@ func (in *standIn) clear(reset bool, done func(error)) {
 		in.clearing.Store(false)
 		done(err)
 	}()
-}
-
-// Recognition implements recognitions.
-func (in *standIn) Recognition(string) scsi.Recognition {
-	return scsi.Recognition(in.recognition.Load())
-}
-
-// SetRecognition implements recognitions.
-func (in *standIn) SetRecognition(_ string, r scsi.Recognition) { in.recognition.Store(uint32(r)) }
-
-// SaveRecognitions implements recognitions.
-func (in *standIn) SaveRecognitions() error {
-	in.saving.Lock()
-	defer in.saving.Unlock()
-	_, err := in.send(&forwardpb.Relayed{Kind: forwardpb.Relayed_SAVE_RECOGNITION, Recognition: in.recognition.Load()})
-	return err
 }
 
 // Size implements block.Device. It only raises unit attentions, since the owner reports the

@@ -13,6 +13,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"pstorage/blockstore/block"
+	"pstorage/internal/claim"
 	"pstorage/target/forward/forwardpb"
 	"pstorage/target/scsi"
 )
@@ -23,6 +24,7 @@ type twoHosts struct {
 	hosts   [2]*portal
 	targets [2]*MemoryTargets
 	store   *slowStore
+	claims  claim.Memory
 	cut     atomic.Bool // the hosts cannot reach each other
 }
 
@@ -30,7 +32,7 @@ var hostAddresses = [2]addr{"192.0.2.1:3260", "192.0.2.2:3260"}
 
 func onTwoHosts(t *testing.T, f func(*testing.T, *twoHosts)) {
 	synctest.Test(t, func(t *testing.T) {
-		x := &twoHosts{t: t, store: &slowStore{memoryReservations: keeping("disk", "other")}}
+		x := &twoHosts{t: t, store: &slowStore{memoryReservations: newMemoryReservations()}}
 		for i := range x.hosts {
 			x.targets[i] = registry(t)
 			x.start(i)
@@ -51,7 +53,7 @@ func (x *twoHosts) start(i int) {
 		}
 		return x.hosts[1-i].ServeRelayed(ctx, r, time.Now().Add(2*time.Second)), nil
 	}
-	x.hosts[i] = startPortal(x.t, Config{Targets: x.targets[i], Reservations: x.store, Relay: relay})
+	x.hosts[i] = startPortal(x.t, Config{Targets: x.targets[i], Reservations: x.store, Claims: &x.claims, Relay: relay})
 	x.hosts[i].shelf.devs = x.hosts[0].shelf.devs
 }
 
@@ -269,6 +271,7 @@ func TestAPathThatMissedAChangeIsBlockedLikeTheOthersOfItsInitiator(t *testing.T
 	for up := range 2 {
 		onTwoHosts(t, func(t *testing.T, x *twoHosts) {
 			x.login(up, "a")
+			x.login(1-up, "a").conn.Close()
 			for i, host := range x.hosts {
 				host.present(spanningInfo(i, 0, "other"))
 			}

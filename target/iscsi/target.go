@@ -259,7 +259,7 @@ func (r *memoryReservations) Load(volume [16]byte) (scsi.ReservationState, error
 func (r *memoryReservations) Save(volume [16]byte, s scsi.ReservationState) error {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	if len(s.Registrations) == 0 && s.Generation == 0 && s.Sanitize.Action == 0 && len(s.Mistaken) == 0 && !s.KnowsAll {
+	if len(s.Registrations) == 0 && s.Generation == 0 && s.Sanitize.Action == 0 {
 		delete(r.m, volume)
 	} else {
 		r.m[volume] = s

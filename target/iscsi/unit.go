@@ -23,8 +23,7 @@ type unit struct {
 	dev      block.Device
 	lu       *scsi.LU
 
-	recognitions recognitions // lu, or standIn
-	standIn      *standIn     // nil: the volume is open on this host
+	standIn *standIn // nil: the volume is open on this host
 
 	opened  chan struct{} // closed when dev and lu are set, or err
 	err     error
@@ -64,7 +63,7 @@ func (s *Server) openUnit(ctx context.Context, target string, l LUN) (*unit, err
 	if u == nil {
 		u = newUnit(target, l)
 		s.units[l.Volume] = u
-		go s.open(u)
+		go s.open(u, s.claimName(target, l))
 	}
 	u.refs++
 	s.mu.Unlock()
@@ -104,12 +103,12 @@ func (s *Server) retireRenamed(ctx context.Context, l LUN) error {
 
 // open opens the volume. It does not end with the login that has started it, as others may wait for
 // the volume too.
-func (s *Server) open(u *unit) {
+func (s *Server) open(u *unit, name string) {
 	ctx, cancel := context.WithTimeout(s.ctx, loginTimeout)
 	defer cancel()
 	dev, info, err := s.cfg.Catalog.Open(ctx, u.volume)
 	if err == nil {
-		err = s.equip(u, dev, info)
+		err = s.equip(ctx, u, name, dev, info)
 	}
 	u.err = err
 	close(u.opened)
@@ -117,14 +116,18 @@ func (s *Server) open(u *unit) {
 
 // equip makes the unit's LU. If the volume's reservations cannot be loaded, it closes the volume,
 // to be opened again later.
-func (s *Server) equip(u *unit, dev block.Device, info block.VolumeInfo) error {
+func (s *Server) equip(ctx context.Context, u *unit, name string, dev block.Device, info block.VolumeInfo) error {
 	lu := scsi.NewLU(dev, info, scsi.Options{Removable: u.geometry.removable, BlockSize: u.geometry.block, PhysicalBlock: u.geometry.physical,
 		Reservations: &unitReservations{s.cfg.Reservations, &s.records}, MayReserve: s.reservationGuard(u.volume, dev), Peers: s, Host: unitHost{s, u}})
-	if err := lu.Err(); err != nil {
+	err := lu.Err()
+	if err == nil {
+		err = s.convertRecords(ctx, name, contentOf(info))
+	}
+	if err != nil {
 		lu.Close()
 		return errors.Join(err, dev.Close())
 	}
-	u.dev, u.lu, u.recognitions, u.content, u.unused = dev, lu, lu, contentOf(info), info.Unused
+	u.dev, u.lu, u.content, u.unused = dev, lu, contentOf(info), info.Unused
 	if f, ok := dev.(interface{ Forwarding() bool }); ok && f.Forwarding() {
 		u.unused = false // the volume's first lease is that of another host, which has it open already
 	}
@@ -228,12 +231,17 @@ type path struct {
 	demoted  bool                             // it is a standby path that replaces an active one
 	lost     atomic.Bool                      // the device is unusable: the volume has to be opened again
 	barred   atomic.Bool                      // the host was detached, so this session never opens the volume again
-	late     bool                             // the LUN was added during the session
-	met      bool                             // the initiator has used it; used by the reader
-	warned   int                              // unit attentions sent because of replaced; used by the reader
 	missed   atomic.Bool                      // a command came before the volume was open
 	identity atomic.Pointer[block.VolumeInfo] // of a volume that takes long to open
 	replaced atomic.Bool                      // the initiator knows another volume by this LUN
+
+	// used by the reader alone
+	probed  bool            // it has answered an INQUIRY before the volume was open
+	met     bool            // the initiator is admitted or refused
+	wrote   bool            // it has sent a write
+	saving  <-chan struct{} // closed when its claims are stored; nil: they are
+	awaited bool            // a command has waited for that
+	warned  int             // unit attentions sent because of replaced
 
 	// guarded by session.mu
 	inUse   int   // tasks
@@ -244,9 +252,10 @@ type path struct {
 
 // openLUN is the logical unit that a path leads to.
 type openLUN struct {
-	unit  *unit
-	nexus *scsi.Nexus
-	leave func() // of block.Join
+	unit   *unit
+	nexus  *scsi.Nexus
+	claims *lunClaims // nil: a standby path needs none
+	leave  func()     // of block.Join
 }
 
 // Times of opening a volume.
@@ -259,7 +268,7 @@ const (
 // Further attempts follow until one succeeds, or the path is barred or closed. Called with mu held.
 func (s *session) newPath(l LUN, first chan<- error, demoted bool) *path {
 	p := &path{sess: s, lun: l, meter: s.srv.metrics.meter(l.Volume), ended: make(chan struct{}), closed: make(chan struct{}),
-		late: first == nil, demoted: demoted}
+		demoted: demoted}
 	p.ctx, p.cancel = context.WithCancel(s.srv.ctx)
 	s.unclosed[p] = struct{}{}
 	s.ways.Add(1)
@@ -273,10 +282,7 @@ func (p *path) open(first chan<- error) {
 	for backoff := retry.NewBackoff(firstReopenDelay, maxReopenDelay); ; {
 		u, err := p.openUnit()
 		if err == nil {
-			err = p.saveIdentified(u)
-		}
-		if err == nil {
-			p.attach(u)
+			err = p.attach(u)
 		}
 		p.barred.Store(errors.Is(err, block.ErrDetached))
 		if first != nil {
@@ -296,11 +302,16 @@ func (p *path) openUnit() (*unit, error) {
 	return p.sess.srv.openUnit(p.ctx, p.sess.target.name, p.lun)
 }
 
-func (p *path) attach(u *unit) {
+// attach connects the path to an open unit. It releases the unit if it fails.
+func (p *path) attach(u *unit) error {
 	s := p.sess
-	groups := s.target.Groups()
-	port := p.port()
-	port.Mistaken = func() bool { return s.mapping.refuses(p.firstUse(u)) }
+	claims, err := p.findClaims(u)
+	if err != nil {
+		s.srv.releaseUnit(u)
+		return err
+	}
+	groups, port, at := s.target.Groups(), p.port(), &openLUN{unit: u, claims: claims}
+	port.Mistaken = func() bool { return p.replaced.Load() || claims != nil && claims.isSuspected() }
 	n := u.lu.Attach(port, func(done func()) { s.abortPath(p, done) })
 	if p.demoted {
 		n.Demoted()
@@ -308,15 +319,16 @@ func (p *path) attach(u *unit) {
 	u.mu.Lock()
 	u.paths[p] = struct{}{}
 	u.mu.Unlock()
-	p.noteMistaken(u)
-	leave, _ := block.Join(p.ctx, u.dev, block.Connection{Doubt: s.doubt}) // it replaces none, so it cannot fail
-	p.openLUN.Store(&openLUN{u, n, leave})
+	at.nexus = n
+	at.leave, _ = block.Join(p.ctx, u.dev, block.Connection{Doubt: s.doubt}) // it replaces none, so it cannot fail
+	p.openLUN.Store(at)
 	if !slices.Equal(groups, s.target.Groups()) { // target.change may have missed the unit
 		n.AccessChanged()
 	}
-	if p.missed.Load() && !s.mapping.knows(p.lun.Number) {
+	if _, used := p.knownDisk(); p.missed.Load() && !used {
 		s.reportReady(p, n)
 	}
+	return nil
 }
 
 // port describes the path to the logical unit.

@@ -60,9 +60,7 @@ func (s *session) answerUnopened(t *task) {
 	} else if info := t.path.identity.Load(); info != nil {
 		u.ID = &info.ID
 	}
-	if scsi.Probes(t.CDB[:]) {
-		s.mapping.probe(t.path.lun.Number)
-	}
+	t.path.probed = t.path.probed || scsi.Probes(t.CDB[:])
 	u.Prepare(&t.Task, s.lunIDs()...)
 }
 

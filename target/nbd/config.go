@@ -7,6 +7,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 
 	"pstorage/blockstore/block"
+	"pstorage/internal/claim"
 )
 
 // Config says what a Server exports, and how much of the machine's resources it may use. A limit of
@@ -19,10 +20,10 @@ type Config struct {
 	Limits   Limits
 	// WaitForSpace hides a lack of space from clients without structured replies (space.go).
 	WaitForSpace bool
-	// Bindings is the directory that records the volumes of local clients (bindings.go); empty: none.
+	// Bindings is the directory that records the volumes of local clients (claims.go); empty: none.
 	Bindings string
 	// AddressBindings records those of other clients; nil: they reconnect by name alone.
-	AddressBindings BindingStore
+	AddressBindings claim.Store
 }
 
 // Limits limit what clients can make the server hold.

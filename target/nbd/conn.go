@@ -22,6 +22,7 @@ type conn struct {
 	about   []metaContext
 	link    link
 	account *account
+	claim   *connClaim
 	named   bool // it has an identity: its client sends unanswered requests again on other connections
 	ctx     context.Context
 	cancel  context.CancelFunc

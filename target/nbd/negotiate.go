@@ -46,7 +46,7 @@ type handshakeResult struct {
 	device   block.Device
 	info     block.VolumeInfo
 	contexts []metaContext
-	binding  *binding
+	claim    *connClaim
 
 	earlyByte     bool // it was sent
 	endedByClient bool
@@ -55,7 +55,7 @@ type handshakeResult struct {
 // close closes the export.
 func (a *handshakeResult) close() error {
 	defer a.use.end()
-	a.binding.end(a.endedByClient)
+	a.claim.end(a.endedByClient)
 	return errors.Join(closeContexts(a.contexts), a.device.Close())
 }
 

@@ -91,7 +91,7 @@ func (n *negotiation) open(name string) (*handshakeResult, error) {
 			return nil, errors.Join(err, device.Close())
 		}
 	}
-	if a.binding, err = n.own.server.bindings.bind(ctx, n.own.nc, a); err != nil {
+	if a.claim, err = n.own.server.claims.open(ctx, n.own.nc, a); err != nil {
 		n.own.opening(false)
 		return nil, errors.Join(err, a.close())
 	}

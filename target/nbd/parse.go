@@ -77,6 +77,11 @@ func (c *conn) parse(h *header) (more bool, err error) {
 	if h.cmd == cmdBlockStatus && refusal == nil && h.payload > 0 {
 		asked, refusal = c.validateFilter(h, c.in.data[c.r+c.requestSize():], c.size)
 	}
+	if refusal == nil {
+		if err := c.claimBefore(h.cmd); err != nil {
+			return false, err
+		}
+	}
 	r, err := c.request()
 	if err != nil {
 		return false, err

@@ -35,7 +35,7 @@ type Server struct {
 	limits         Limits
 	tls            TLS
 	waitForSpace   bool
-	bindings       *bindings
+	claims         *claims
 	memory         *memory
 	metrics        *metrics
 	clock          *clock.Clock
@@ -84,7 +84,7 @@ func New(cfg Config) *Server {
 		s.log = slog.New(slog.DiscardHandler)
 	}
 	s.tls = cfg.TLS.loggingExpiry(s.log)
-	s.bindings = newBindings(cfg, s.log)
+	s.claims = newClaims(cfg, s.log)
 	s.ctx, s.cancel = context.WithCancel(context.Background())
 	s.memory = newMemory(s.limits.TotalBytes, s.closeStuck)
 	s.metrics = newMetrics(s)
@@ -289,7 +289,7 @@ func (s *Server) serve(nc net.Conn, a *handshakeResult, log *slog.Logger) error 
 	c := newConn(s, s.export(a.info.Name), a.features, a.device, l)
 	c.nc, c.about, c.named = nc, a.contexts, a.own.mine != nil
 	c.sentEarlyByte = a.earlyByte
-	a.binding.transmits(c)
+	a.claim.transmits(c)
 	if !s.addConn(c, a.own.mine, a.use) {
 		c.cancel()
 		s.removeConn(c)

@@ -19,9 +19,6 @@
 //	sanitization: u8 service action · u8 flags: 1: unrestricted (AUSE), 2: failed, 4: inverted between passes · u8 passes, u8 those that are done ·
 //	u64 bytes done of the next pass · u16 n · n bytes: pattern
 //
-// Two lists of initiator ports are saved beside it, in fields of their own: those that take the
-// volume for another disk, and those that have identified it.
-//
 // A volume that no initiator has ever reserved has no state. A volume that is switched to a
 // snapshot continues as another file. Its reservations stay, but a SANITIZE operation does not: it
 // was about the former file.
@@ -93,9 +90,8 @@ type volume struct {
 	mu          sync.Mutex
 	lease       Lease
 	revision    uint64
-	unconfirmed [][]byte                  // the saves for this revision whose results are unknown
-	outsiders   []string                  // as the metadata servers have them; after an unconfirmed save, as before it
-	known       *targetpb.KnownInitiators // like outsiders; nil: the list is not complete
+	unconfirmed [][]byte               // the saves for this revision whose results are unknown
+	loaded      *targetpb.Reservations // for TakePorts
 }
 
 // New returns a store. meta has to follow the leader of the metadata servers, as meta/client does.
@@ -134,16 +130,29 @@ func (s *Store) Load(id [16]byte) (state scsi.ReservationState, err error) {
 	if err != nil {
 		return state, fmt.Errorf("load reservations of file %d: %w", lease.File, err)
 	}
-	v.lease = lease
-	v.learn(reply)
-	state.Mistaken, state.Known, state.KnowsAll = reply.Outsiders, reply.Known.GetPorts(), reply.Known != nil && lease.Epoch != 0
-	state.Former = reply.Former
+	v.lease, v.revision, v.unconfirmed, v.loaded = lease, reply.Revision, nil, reply
 	return state, nil
 }
 
-// learn takes over the state that the metadata servers have.
-func (v *volume) learn(r *targetpb.Reservations) {
-	v.revision, v.outsiders, v.known, v.unconfirmed = r.Revision, r.Outsiders, r.Known, nil
+// TakePorts passes the lists of initiator ports that front ends up to 0.5 kept with a volume, and
+// then deletes them. Such front ends no longer take them to be complete. It is called between Load
+// and the first Save.
+func (s *Store) TakePorts(id [16]byte, convert func(current, stale []string) error) error {
+	v := s.volume(id)
+	v.mu.Lock()
+	defer v.mu.Unlock()
+	r := v.loaded
+	if v.loaded = nil; r == nil || r.Known == nil && len(r.Outsiders) == 0 {
+		return nil
+	}
+	if err := convert(r.Known.GetPorts(), slices.Concat(r.Outsiders, r.Former)); err != nil || v.lease.Epoch == 0 {
+		return err
+	}
+	request := &targetpb.SaveReservationsRequest{State: r.State, Outsiders: &targetpb.OutsiderList{}}
+	if r.Known != nil { // naming the former ports deletes them from the record of the LUN
+		request.Known = &targetpb.KnownInitiators{Ports: r.Former, More: true}
+	}
+	return s.save(v, request)
 }
 
 func (s *Store) ask(file uint64) (*targetpb.Reservations, error) {
@@ -168,7 +177,7 @@ func (s *Store) Save(id [16]byte, state scsi.ReservationState) error {
 		err = s.settle(v)
 	}
 	if err == nil {
-		err = s.save(v, text, &state)
+		err = s.save(v, &targetpb.SaveReservationsRequest{State: text})
 	}
 	if err != nil {
 		return fmt.Errorf("save reservations of file %d: %w", v.lease.File, err)
@@ -187,7 +196,7 @@ func (s *Store) settle(v *volume) error {
 	case err != nil:
 		return err
 	case reply.Revision == v.revision+1 && v.isUnconfirmed(reply.State):
-		v.learn(reply)
+		v.revision, v.unconfirmed = reply.Revision, nil
 	case reply.Revision != v.revision:
 		return fmt.Errorf("revision %d, expected %d: %w", reply.Revision, v.revision, errNotHeld)
 	}
@@ -198,34 +207,20 @@ func (v *volume) isUnconfirmed(text []byte) bool {
 	return slices.ContainsFunc(v.unconfirmed, func(sent []byte) bool { return bytes.Equal(sent, text) })
 }
 
-// save sends the lists of initiator ports only if they have changed, as older metadata servers do
-// not know them.
-func (s *Store) save(v *volume, text []byte, state *scsi.ReservationState) error {
+func (s *Store) save(v *volume, request *targetpb.SaveReservationsRequest) error {
 	ctx, cancel := context.WithTimeout(context.Background(), saveTimeout)
 	defer cancel()
-	request := &targetpb.SaveReservationsRequest{File: v.lease.File, Revision: v.revision, State: text, Client: v.lease.Client[:], Epoch: v.lease.Epoch}
-	if !slices.Equal(state.Mistaken, v.outsiders) {
-		request.Outsiders = &targetpb.OutsiderList{Ports: state.Mistaken}
-	}
-	if v.known != nil && (!state.KnowsAll || !slices.Equal(state.Known, v.known.Ports)) {
-		request.Known = &targetpb.KnownInitiators{Ports: state.Known, More: !state.KnowsAll}
-	}
+	request.File, request.Revision, request.Client, request.Epoch = v.lease.File, v.revision, v.lease.Client[:], v.lease.Epoch
 	reply, err := s.meta.SaveReservations(ctx, request)
 	if err == nil {
-		v.revision, v.outsiders, v.unconfirmed = reply.Revision, reply.Outsiders, nil
-		if request.Known != nil {
-			v.known = request.Known
-		}
-		if v.known.GetMore() {
-			v.known = nil
-		}
+		v.revision, v.unconfirmed = reply.Revision, nil
 		return nil
 	}
 	switch status.Code(err) {
 	case codes.Aborted, codes.FailedPrecondition, codes.NotFound, codes.InvalidArgument: // an answer: nothing was saved
 	default:
-		if !v.isUnconfirmed(text) {
-			v.unconfirmed = append(v.unconfirmed, text)
+		if !v.isUnconfirmed(request.State) {
+			v.unconfirmed = append(v.unconfirmed, request.State)
 		}
 	}
 	return err

@@ -3,7 +3,10 @@ package reservations
 import (
 	"bytes"
 	"context"
+	"errors"
+	"fmt"
 	"reflect"
+	"slices"
 	"testing"
 
 	"google.golang.org/grpc"
@@ -27,8 +30,6 @@ type registry struct {
 	kept  targetpb.Reservations
 	mute  int   // so many saves are committed without an answer
 	down  error // error that loads return
-	named bool  // the last save had a list of outsiders
-	told  bool  // it has a list of known initiators
 }
 
 func (r *registry) LoadReservations(context.Context, *targetpb.LoadReservationsRequest, ...grpc.CallOption) (*targetpb.Reservations, error) {
@@ -46,10 +47,10 @@ func (r *registry) SaveReservations(_ context.Context, in *targetpb.SaveReservat
 		return nil, status.Error(codes.Aborted, "changed meanwhile")
 	}
 	r.kept.Revision, r.kept.State = in.Revision+1, in.State
-	if r.named = in.Outsiders != nil; r.named {
+	if in.Outsiders != nil {
 		r.kept.Outsiders = in.Outsiders.Ports
 	}
-	if r.told = in.Known != nil; r.told {
+	if in.Known != nil {
 		r.kept.Known = in.Known
 		if in.Known.More {
 			r.kept.Known = nil
@@ -89,50 +90,28 @@ func save(t *testing.T, s *Store, generation uint32) {
 	}
 }
 
-func TestOutsidersAreNamedWhenTheyChange(t *testing.T) {
-	r := &registry{epoch: 1}
-	s := New(r, &process{1})
-	load(t, s, scsi.ReservationState{})
-	want := state(1)
-	for i, step := range []struct {
-		outsiders []string
-		named     bool
-	}{{nil, false}, {[]string{"a"}, true}, {[]string{"a"}, false}, {nil, true}} {
-		want.Generation, want.Mistaken = uint32(i), step.outsiders
-		if err := s.Save(volumeID, want); err != nil || r.named != step.named {
-			t.Errorf("step %d: named %v, %v", i, r.named, err)
+func TestThePortListsOfOlderFrontEndsAreTakenOnce(t *testing.T) {
+	r := &registry{epoch: 1, kept: targetpb.Reservations{Known: &targetpb.KnownInitiators{Ports: []string{"known"}},
+		Outsiders: []string{"blocked"}, Former: []string{"former"}}}
+	var taken []string
+	for _, failure := range []error{errNotHeld, nil, nil} {
+		s := New(r, &process{1})
+		if _, err := s.Load(volumeID); err != nil {
+			t.Fatal(err)
 		}
-		load(t, New(r, &process{1}), want)
-	}
-}
-
-func TestWhoKnowsAVolumeIsToldWhenThatChanges(t *testing.T) {
-	r := &registry{epoch: 1, kept: targetpb.Reservations{Known: &targetpb.KnownInitiators{}}}
-	s := New(r, &process{1})
-	load(t, s, scsi.ReservationState{KnowsAll: true})
-	want := state(1)
-	for i, step := range []struct {
-		known []string
-		all   bool
-		told  bool
-	}{{nil, true, false}, {[]string{"a"}, true, true}, {[]string{"a"}, true, false}, {[]string{"a", "b"}, true, true}, {nil, false, true}, {nil, false, false}} {
-		want.Generation, want.Known, want.KnowsAll = uint32(i), step.known, step.all
-		if err := s.Save(volumeID, want); err != nil || r.told != step.told {
-			t.Errorf("step %d: told %v, %v", i, r.told, err)
+		err := s.TakePorts(volumeID, func(current, stale []string) error {
+			taken = append(taken, fmt.Sprint(current, stale))
+			return failure
+		})
+		if !errors.Is(err, failure) {
+			t.Error(err)
 		}
-		load(t, New(r, &process{1}), want)
+		save(t, s, 1)
 	}
-}
-
-// The store does not send the list to metadata servers that are older, or whose list is not
-// complete.
-func TestWhoKnowsAVolumeIsNotToldWhereOthersMay(t *testing.T) {
-	r := &registry{epoch: 1}
-	s := New(r, &process{1})
-	load(t, s, scsi.ReservationState{})
-	if save(t, s, 1); r.told {
-		t.Error("it was told")
+	if want := "[known] [blocked former]"; !slices.Equal(taken, []string{want, want}) {
+		t.Errorf("taken %q", taken)
 	}
+	load(t, New(r, &process{1}), state(1))
 }
 
 func TestReservationsMoveWithTheLease(t *testing.T) {

@@ -211,13 +211,16 @@ func ReportsLUNs(cdb []byte) bool { return cdb[0] == opReportLUNs && cdb[2] != 1
 // a disk that it does not know.
 func Probes(cdb []byte) bool { return cdb[0] == opInquiry && cdb[1]&1 == 0 }
 
-// TestsReadiness reports whether a command is TEST UNIT READY.
-func TestsReadiness(cdb []byte) bool { return cdb[0] == opTestUnitReady }
+// Writes reports whether a command changes the medium.
+func Writes(cdb []byte) bool {
+	cmd, _ := find((*[16]byte)(cdb))
+	return cmd != nil && cmd.traits&writes != 0
+}
 
 // IsIO reports whether a command reads, writes or flushes blocks, or asks which are allocated.
 func IsIO(cdb []byte) bool {
 	cmd, _ := find((*[16]byte)(cdb))
-	return cmd != nil && (cmd.class != Other || cmd.op == opServiceIn16 && cmd.action == saGetLBAStatus)
+	return cmd != nil && (cmd.class != Other || cmd.traits&writes != 0 || cmd.op == opServiceIn16 && cmd.action == saGetLBAStatus)
 }
 
 func (t *Task) noDevice(lun0 bool) {

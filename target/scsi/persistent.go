@@ -26,8 +26,7 @@ type nexusID struct {
 }
 
 // ReservationState is the state of a logical unit that is saved with its volume: persistent
-// reservations, the SANITIZE operation under way, and which initiator ports have identified the
-// volume or take it for another disk.
+// reservations, and the SANITIZE operation under way.
 type ReservationState struct {
 	Generation    uint32
 	Registrations []Registration
@@ -36,16 +35,6 @@ type ReservationState struct {
 	Type          byte   // type of the reservation; 0: none
 	Persist       bool   // APTPL: an initiator asked for them to survive power loss
 	Sanitize      Sanitization
-	// Mistaken are the initiator ports that have had another disk under the volume's LUN, and may
-	// still take the volume for that disk. The slice is never changed in place.
-	Mistaken []string
-	// Known are the initiator ports that have identified the volume. KnowsAll says that there are no
-	// others. The slice is never changed in place.
-	Known    []string
-	KnowsAll bool
-	// Former are the initiator ports that have used an earlier disk of the volume's LUN, and were not
-	// recorded since. Save ignores it. The slice is never changed in place.
-	Former []string
 }
 
 // Reservations saves the ReservationState of volumes.
@@ -93,8 +82,7 @@ type reservations struct {
 	store  Reservations
 	volume [16]byte
 	state  ReservationState
-	broken error                  // why the store could not be read: no initiator may write
-	notes  map[string]Recognition // what is noted of initiator ports and not saved yet
+	broken error // why the store could not be read: no initiator may write
 
 	recent []*reservationChange // includes all changes that are not complete
 }
@@ -290,17 +278,10 @@ func (u *LU) kept() ReservationState {
 
 // keep changes the saved state outside of the reservations, and returns when the change is saved.
 func (u *LU) keep(modify func(*ReservationState)) error {
-	return u.keepIf(func(s *ReservationState) bool { modify(s); return true })
-}
-
-// keepIf is keep for a change that may be unnecessary: modify returns false then.
-func (u *LU) keepIf(modify func(*ReservationState) bool) error {
 	u.pr.saving.Lock()
 	defer u.pr.saving.Unlock()
 	next := u.kept()
-	if !modify(&next) {
-		return nil
-	}
+	modify(&next)
 	if err := u.pr.store.Save(u.pr.volume, next); err != nil {
 		return err
 	}

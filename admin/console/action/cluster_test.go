@@ -107,6 +107,8 @@ var attachmentSteps = []step{
 
 var servingSteps = []step{
 	{form: "nbd-export?volume=db&as=disk&address=192.0.2.9", says: "warning: any client that can reach 192.0.2.9"},
+	{form: "claims?name=disk", says: "no client has a claim"},
+	{form: "clear-claims?name=disk&client=10.0.0.7", code: admin.NotFound},
 	{form: "nbd-unblock?export=disk&client=10.0.0.7", code: admin.NotFound},
 	{form: "nbd-unexport?export=disk", says: "Volume db has no other exports"},
 	{form: "nbd-export?volume=db&to=10.0.0.1,+unix&on=h1&readonly=on", says: "exported db as db"},

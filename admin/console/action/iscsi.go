@@ -52,9 +52,9 @@ var iscsiActions = []*Action{
 		About: "The target is deleted with all its LUNs and their data. Existing volumes that were added as LUNs are kept. " +
 			"The target must be stopped first. " + finalWithoutTrash,
 		Fields: []Field{target,
-			{Name: "force", Label: "Delete even if the target is registered on another host", Flag: "--force", Kind: Check, Optional: true}}},
+			{Name: "force", Label: "Delete even if the target is registered on another host", Flag: "--force", Kind: Check, Optional: true}, claimClearing}},
 	{ID: "delete-lun", run: deleteLUN, Title: "Remove LUN {lun} from {target}", Button: "Remove",
-		Words: words("iscsi lun-del"), Next: targetPage, Fields: []Field{target, {Name: "lun", Kind: Given, Flag: "-l"}}, Destroys: true,
+		Words: words("iscsi lun-del"), Next: targetPage, Fields: []Field{target, {Name: "lun", Kind: Given, Flag: "-l"}, claimClearing}, Destroys: true,
 		About: "A volume that was created with the LUN is deleted with all its data. " + finalWithoutTrash + " An existing volume that was added is kept."},
 }
 
@@ -114,7 +114,7 @@ func deleteTarget(ctx context.Context, t *task) error {
 		return err
 	}
 	plan.Force = t.text("force") != ""
-	return t.result(t.admin.DeleteTarget(ctx, plan), "deleted target %s", plan.Name)
+	return t.result(t.admin.DeleteTarget(t.clearingClaims(ctx), plan), "deleted target %s", plan.Name)
 }
 
 func deleteLUN(ctx context.Context, t *task) error {
@@ -135,6 +135,6 @@ func deleteLUN(ctx context.Context, t *task) error {
 	if err := t.confirm(ctx, prompt(strings.Join(append(lines, plan.Question()), "\n")), nil); err != nil {
 		return err
 	}
-	_, err = t.admin.DeleteLUN(ctx, plan)
+	_, err = t.admin.DeleteLUN(t.clearingClaims(ctx), plan)
 	return t.result(err, "removed LUN %d from %s", number, plan.Name)
 }

@@ -24,7 +24,7 @@ var snapshotActions = []*Action{
 		Fields: []Field{volume, keep("hourly", "Hourly snapshots to keep", "24"),
 			keep("daily", "Daily snapshots to keep", "7"), keep("weekly", "Weekly snapshots to keep", "4")}},
 	{ID: "switch", run: rollBack, Title: "Roll back to {snapshot}", Button: "Roll back",
-		Words: words("snapshot rollback"), Next: snapshotsPage, Fields: []Field{snapshot}, Destroys: true,
+		Words: words("snapshot rollback"), Next: snapshotsPage, Fields: []Field{snapshot, claimClearing}, Destroys: true,
 		About: "The volume immediately reverts to the contents of the snapshot. " +
 			"All snapshots are kept. The volume must not be in use, so shut down its guest first."},
 	{ID: "export", run: exportSnapshot, Title: "Export {snapshot}", Button: "Download",
@@ -81,7 +81,7 @@ func rollBack(ctx context.Context, t *task) error {
 	if err := t.confirm(ctx, plan, err); err != nil {
 		return err
 	}
-	_, err = t.admin.Rollback(ctx, plan)
+	_, err = t.admin.Rollback(t.clearingClaims(ctx), plan)
 	return t.result(err, "rolled back %s to %s", plan.Snapshot.Volume, plan.Snapshot.At())
 }
 

@@ -31,7 +31,7 @@ var volumeActions = []*Action{
 	{ID: "rename", run: renameVolume, Title: "Rename {volume}", Button: "Rename",
 		Words: words("rename"), Next: "/volume?name={name}",
 		About:  "Snapshots, clones, and NBD exports follow the new name. The volume must not be in use.",
-		Fields: []Field{volume, {Name: "name", Label: "New name", Hint: "Use DIRECTORY/NAME to move the volume to a directory."}}},
+		Fields: []Field{volume, {Name: "name", Label: "New name", Hint: "Use DIRECTORY/NAME to move the volume to a directory."}, claimClearing}},
 	{ID: "place", run: setAttributes, Title: "Change replicas, tier or encoding of {volume}", Button: "Apply",
 		Words: words("set-attr -p"), Next: volumePage,
 		About:  "Data is migrated in the background while the volume stays online. Empty fields are left unchanged.",
@@ -50,7 +50,7 @@ var volumeActions = []*Action{
 		Words: words("stat"), Next: volumePage, Fields: []Field{volume}, Report: true,
 		About: "A block-level scan reports unique data, data shared with snapshots, and the space used by all replicas."},
 	{ID: "remove", run: removeVolume, Title: "Delete {volume}", Button: "Delete",
-		Words: words("rm"), Next: "/volumes", Fields: []Field{volume, deferral}, Destroys: true,
+		Words: words("rm"), Next: "/volumes", Fields: []Field{volume, deferral, claimClearing}, Destroys: true,
 		About: "The volume is deleted with all its data and snapshots. " + finalWithoutTrash},
 }
 
@@ -83,7 +83,7 @@ func resizeVolume(ctx context.Context, t *task) error {
 
 func renameVolume(ctx context.Context, t *task) error {
 	from, to := t.text("volume"), t.text("name")
-	return t.result(t.admin.RenameVolume(ctx, from, to), "renamed %s to %s", from, to)
+	return t.result(t.admin.RenameVolume(t.clearingClaims(ctx), from, to), "renamed %s to %s", from, to)
 }
 
 func setAttributes(ctx context.Context, t *task) error {
@@ -128,5 +128,5 @@ func removeVolume(ctx context.Context, t *task) error {
 		return err
 	}
 	plan.Defer = t.text(deferral.Name) != ""
-	return t.result(t.admin.RemoveVolume(ctx, plan), "deleted %s", plan.Volume.Name)
+	return t.result(t.admin.RemoveVolume(t.clearingClaims(ctx), plan), "deleted %s", plan.Volume.Name)
 }

@@ -148,7 +148,7 @@ they log out and log in again, or you run lun-unblock.`,
 	o.flags(env, cmd, "")
 	cmd.Flags().BoolVarP(&o.yes, "yes", "y", false, "skip confirmation, but fail if initiators are connected")
 	cmd.Flags().BoolVar(&o.force, "force", false, "skip confirmation and delete the LUN even if initiators are connected")
-	return cmd
+	return cmdutil.WithClaimsFlag(cmd)
 }
 
 func (o *lunDelOptions) run(ctx context.Context, env *cmdutil.Env, _ []string) error {

@@ -199,7 +199,7 @@ The command asks for confirmation.`,
 	}
 	o.flags(env, cmd)
 	cmd.Flags().BoolVarP(&o.yes, "yes", "y", false, "skip confirmation")
-	return cmd
+	return cmdutil.WithClaimsFlag(cmd)
 }
 
 func (o *oneSnapshotOptions) rollback(ctx context.Context, env *cmdutil.Env, _ []string) error {

@@ -133,7 +133,7 @@ func targetDeleteCommand(env *cmdutil.Env) *cobra.Command {
 	targetFlag(env, cmd, &o.target)
 	cmd.Flags().BoolVarP(&o.yes, "yes", "y", false, "skip confirmation")
 	cmd.Flags().BoolVar(&o.force, "force", false, "skip confirmation and delete the target even if it is registered on another host")
-	return cmd
+	return cmdutil.WithClaimsFlag(cmd)
 }
 
 func (o *deleteOptions) run(ctx context.Context, env *cmdutil.Env, _ []string) error {

@@ -13,10 +13,9 @@ func unblockCommand(env *cmdutil.Env) *cobra.Command {
 		Use: "unblock NAME CLIENT", Short: "Admit a host again after a rollback or a reused name",
 		Long: `Admit a host's NBD clients to a volume that was rolled back, or whose name was reused.
 
-QEMU reconnects by name, and would corrupt the new data. If a client on another host has lost its
-connection to the old data, targetd therefore refuses all clients from that address. Stop the old
-guest or client first. NAME is the volume or export, and CLIENT is the address that the refusal
-shows. The command fails if that address has not been refused yet.`,
+This is "pstorage claims clear" for an address whose claim is stale. Stop the old guest or client
+first, because it would corrupt the new data. NAME is the volume or export, and CLIENT is the address
+that the refusal or "pstorage claims list" shows.`,
 		Example: "  pstorage nbd unblock vm1 10.0.0.7",
 		Args:    cmdutil.Exactly("NAME", "CLIENT"), ValidArgsFunction: env.CompleteVolumes,
 		RunE: env.RunE(runUnblock),

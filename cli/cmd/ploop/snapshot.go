@@ -103,20 +103,22 @@ func (c *command) rollbackCommand() *cobra.Command {
 	cmd := c.onSnapshot("snapshot-rollback", "Roll a disk back to a snapshot", "switched to",
 		func(_ context.Context, path string, id descriptor.GUID) error {
 			return c.with(path, func(t *ploop.Tree) error {
-				if err := c.checkRollback(path); err != nil {
-					return err
+				if id = t.Resolve(id); t.Find(id) != nil { // otherwise, Switch fails
+					if err := c.prepareRollback(path); err != nil {
+						return err
+					}
 				}
-				return t.Switch(t.Resolve(id))
+				return t.Switch(id)
 			})
 		})
 	cmd.Aliases = []string{"snapshot-switch"}
 	cmd.Long = `Roll a disk back to a snapshot. All changes since the most recent snapshot are lost, and the command
-does not ask for confirmation. The disk must not be mounted or be an iSCSI LUN.`
+does not ask for confirmation. The disk must not be mounted or in use by a client.`
 	return cmd
 }
 
-// checkRollback fails if the disk is in a cluster that needs its current state. The disk is locked.
-func (c *command) checkRollback(path string) error {
+// prepareRollback invalidates the claims to a disk in a cluster. The disk is locked.
+func (c *command) prepareRollback(path string) error {
 	path, err := filepath.Abs(path)
 	if err != nil {
 		return err
@@ -125,7 +127,7 @@ func (c *command) checkRollback(path string) error {
 	if err != nil || disks == nil {
 		return err
 	}
-	return disks.CheckRollback(c.ctx, filepath.Join(dir, filepath.Base(path)))
+	return disks.PrepareRollback(c.ctx, filepath.Join(dir, filepath.Base(path)))
 }
 
 func (c *command) deleteCommand() *cobra.Command {
@@ -151,7 +153,7 @@ func (c *command) delete(ctx context.Context, path string, id descriptor.GUID) e
 			return nil
 		}
 		if id == descriptor.Top { // deleting the top is a rollback to its parent
-			if err := c.checkRollback(path); err != nil {
+			if err := c.prepareRollback(path); err != nil {
 				return err
 			}
 		}

@@ -250,7 +250,7 @@ func rollbackCommand(env *cmdutil.Env) *cobra.Command {
 		RunE: func(cmd *cobra.Command, args []string) error { return runRollback(cmd.Context(), env, args[0], yes) },
 	}
 	cmd.Flags().BoolVarP(&yes, "yes", "y", false, "skip confirmation")
-	return cmd
+	return cmdutil.WithClaimsFlag(cmd)
 }
 
 func runRollback(ctx context.Context, env *cmdutil.Env, snapshot string, yes bool) error {

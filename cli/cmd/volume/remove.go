@@ -58,7 +58,7 @@ outcome for each name.`,
 	cmd.Flags().BoolVar(&o.deferred, "defer", false, "delete volumes that have clones, and free their data later")
 	cmd.Flags().BoolVar(&o.keepSnapshots, "keep-snapshots", false, "keep the snapshots; implies --defer")
 	cmd.Flags().StringVar(&o.ifUUID, "if-uuid", "", "delete the volume only if it has this `UUID`")
-	return cmd
+	return cmdutil.WithClaimsFlag(cmd)
 }
 
 // removal is the outcome for one name.

@@ -68,7 +68,7 @@ and the volume stays as it is.`,
 	cmd.Flags().StringVar(&o.To, "to", "", "restore under the name `NEW`")
 	cmd.Flags().BoolVar(&o.NewUUID, "new-uuid", false, "assign a new UUID if a newer volume has the original one")
 	cmd.Flags().BoolVarP(&o.yes, "yes", "y", false, "skip confirmation")
-	return cmd
+	return cmdutil.WithClaimsFlag(cmd)
 }
 
 func (o *trashRestoreOptions) run(ctx context.Context, env *cmdutil.Env, args []string) error {

@@ -158,7 +158,7 @@ func runResize(ctx context.Context, env *cmdutil.Env, name, sizeText string) err
 
 // RenameCommand returns the command rename.
 func RenameCommand(env *cmdutil.Env) *cobra.Command {
-	return &cobra.Command{
+	return cmdutil.WithClaimsFlag(&cobra.Command{
 		Use: "rename NAME NEW", Short: "Rename a volume or move it to another directory",
 		Long: `Rename a volume or move it to another directory. The volume must not be in use.
 
@@ -167,7 +167,7 @@ by name. A moved volume inherits the attributes of its new directory.`,
 		Example: "  pstorage -c pcs1 rename demo db\n  pstorage -c pcs1 rename db archive/db",
 		Args:    cmdutil.Exactly("NAME", "NEW"), ValidArgsFunction: cmdutil.First(env.CompleteNames(true, false)),
 		RunE: func(cmd *cobra.Command, args []string) error { return runRename(cmd.Context(), env, args[0], args[1]) },
-	}
+	})
 }
 
 func runRename(ctx context.Context, env *cmdutil.Env, from, to string) error {

@@ -8109,7 +8109,7 @@ func (x *DeleteExport) GetByTenant() bool {
 	return false
 }
 
-// NbdBinding is the data that an NBD client uses under an export name. See metapb.NbdBinding. The stored record omits export and client.
+// NbdBinding is a claim. See metapb.NbdBinding. The stored record omits client, and below level 15 also export.
 // blocked, only in the record: the client was refused other data, and has not opened its own since.
 type NbdBinding struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -8118,6 +8118,7 @@ type NbdBinding struct {
 	Volume        string                 `protobuf:"bytes,3,opt,name=volume,proto3" json:"volume,omitempty"`
 	Owner         uint64                 `protobuf:"fixed64,4,opt,name=owner,proto3" json:"owner,omitempty"`
 	Blocked       bool                   `protobuf:"varint,5,opt,name=blocked,proto3" json:"blocked,omitempty"`
+	Invalidate    bool                   `protobuf:"varint,860,opt,name=invalidate,proto3" json:"invalidate,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -8183,6 +8184,13 @@ func (x *NbdBinding) GetOwner() uint64 {
 func (x *NbdBinding) GetBlocked() bool {
 	if x != nil {
 		return x.Blocked
+	}
+	return false
+}
+
+func (x *NbdBinding) GetInvalidate() bool {
+	if x != nil {
+		return x.Invalidate
 	}
 	return false
 }
@@ -14335,14 +14343,17 @@ const file_meta_fsm_fsmpb_command_proto_rawDesc = "" +
 	"\x06export\x18\x01 \x01(\v2\x1c.pstorage.meta.fsm.v1.ExportR\x06export\"@\n" +
 	"\fDeleteExport\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x1c\n" +
-	"\tby_tenant\x18\xb0\x04 \x01(\bR\bbyTenant\"\x84\x01\n" +
+	"\tby_tenant\x18\xb0\x04 \x01(\bR\bbyTenant\"\xa5\x01\n" +
 	"\n" +
 	"NbdBinding\x12\x16\n" +
 	"\x06export\x18\x01 \x01(\tR\x06export\x12\x16\n" +
 	"\x06client\x18\x02 \x01(\tR\x06client\x12\x16\n" +
 	"\x06volume\x18\x03 \x01(\tR\x06volume\x12\x14\n" +
 	"\x05owner\x18\x04 \x01(\x06R\x05owner\x12\x18\n" +
-	"\ablocked\x18\x05 \x01(\bR\ablocked\"a\n" +
+	"\ablocked\x18\x05 \x01(\bR\ablocked\x12\x1f\n" +
+	"\n" +
+	"invalidate\x18\xdc\x06 \x01(\bR\n" +
+	"invalidate\"a\n" +
 	"\fSetAuthority\x12=\n" +
 	"\tauthority\x18\x01 \x01(\v2\x1f.pstorage.meta.fsm.v1.AuthorityR\tauthority\x12\x12\n" +
 	"\x04mode\x18\x02 \x01(\rR\x04mode\"P\n" +

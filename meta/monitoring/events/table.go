@@ -172,6 +172,7 @@ var Kinds = []Kind{
 	{Code: "blocks-lost", System: Volumes, Severity: Error, Object: health.Volume, Ended: "the lost data was overwritten, deleted or acknowledged"},
 	{Code: "chunks-unrecorded", System: Volumes, Severity: Error, Object: health.Volume, Ended: "the lost chunks were deleted or acknowledged"},
 	{Code: "writes-lost", System: Volumes, Severity: Warning, Object: health.Volume, Ended: "the possible loss of writes was acknowledged"},
+	{Code: "client-refused", System: Volumes, Severity: Warning, Object: health.Volume, Ended: "no client is refused any more"},
 	{Code: "recovery-uncertain", System: Volumes, Severity: Error, Object: health.Volume, Settles: recovering, Ended: "{is|are} no longer kept closed"},
 	{Code: "volume-doubtful", System: Volumes, Severity: Warning, Object: health.Volume, Ended: "{is|are} no longer doubtful"},
 	{Code: "loss-acknowledged", System: Volumes, Object: health.Volume, Hourly: many},

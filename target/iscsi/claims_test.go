@@ -4,6 +4,7 @@ import (
 	"testing"
 	"testing/synctest"
 
+	"pstorage/internal/claim"
 	"pstorage/target/scsi"
 )
 
@@ -34,7 +35,7 @@ func TestIOAfterAReconnectionReachesOnlyAnIdentifiedDisk(t *testing.T) {
 		"Windows":  func(byte) string { return microsoftISID },
 	} {
 		t.Run(name, func(t *testing.T) {
-			store := keeping("disk", "other")
+			store := &claim.Memory{}
 			for i, step := range []struct {
 				volume string
 				first  []byte
@@ -65,10 +66,11 @@ func TestIOAfterAReconnectionReachesOnlyAnIdentifiedDisk(t *testing.T) {
 }
 
 func TestAPathTestOfWindowsIdentifiesNoDisk(t *testing.T) {
-	served(t, keeping("disk"), "disk", func(_ *testing.T, p *portal) {
+	served(t, usedBy(t, microsoftISID), "other", func(_ *testing.T, p *portal) {
 		c := p.client().loginAs(microsoftISID)
-		c.expectSense(c.at(0, tur(), 0, nil), 6, firstAdmitted)
-		c.expectSense(c.at(0, write10(0, 1), 0, pattern(512, 1)), 6, firstBlocked)
+		c.expectSense(c.at(0, tur(), 0, nil), 6, firstBlocked)
+		c.at(0, tur(), 0, nil)
+		c.expectReplaced(p, "other")
 	})
 }
 
@@ -93,21 +95,56 @@ func TestABlockedPortDoesNotLockOutARestartedLibiscsi(t *testing.T) {
 	})
 }
 
-// formerly returns the record of a new volume whose LUN had another disk, which a port used.
-func formerly(port string) *memoryReservations {
-	store := newMemoryReservations()
-	store.m[shelfID("other")] = scsi.ReservationState{KnowsAll: true, Former: []string{port}}
+// Beginnings of the ISIDs of libiscsi and Windows.
+const randomISID, microsoftISID = "\x80", "\x40\x00\x01\x37"
+
+// usedBy returns the claims of a port that has written to the volume "disk", and lost its
+// connection.
+func usedBy(t *testing.T, isid string) *claim.Memory {
+	store := &claim.Memory{}
+	served(t, store, "disk", func(_ *testing.T, p *portal) { p.client().loginWith(isid, 0).writeLUN0() })
 	return store
 }
 
-// recordedPort returns the name under which a login is recorded.
-func recordedPort(t *testing.T, isid string) string {
-	store := keeping("disk")
-	served(t, store, "disk", func(_ *testing.T, p *portal) {
-		p.client().loginWith(isid, 0).at(0, inquiry(), 96, nil)
-		synctest.Wait()
+func (c *client) writeLUN0() {
+	c.t.Helper()
+	c.expectSense(c.at(0, tur(), 0, nil), 6, firstAdmitted)
+	if r := c.at(0, write10(0, 1), 0, pattern(512, 1)); r.header[3] != scsi.Good {
+		c.t.Errorf("write: status %02x", r.header[3])
+	}
+}
+
+func (c *client) logOut() {
+	c.t.Helper()
+	c.send(c.logout(), nil)
+	c.receive()
+	c.closed()
+}
+
+func TestAProgramThatBeginsWithAReadIsBlockedByNoReader(t *testing.T) {
+	store := &claim.Memory{}
+	for i, volume := range []string{"disk", "other"} {
+		served(t, store, volume, func(t *testing.T, p *portal) {
+			c := p.client().loginAs(randomISID + string(rune(i)))
+			c.expectSense(c.at(0, read10(0, 1), 512, nil), 6, firstAdmitted)
+			if r := c.at(0, read10(0, 1), 512, nil); r.header[3] != scsi.Good {
+				t.Errorf("%s: status %02x", volume, r.header[3])
+			}
+		})
+	}
+}
+
+func TestABackupUnderTheNameOfAStaleQEMUDoesNotAdmitIt(t *testing.T) {
+	served(t, usedBy(t, randomISID+"1"), "other", func(_ *testing.T, p *portal) {
+		backup := p.client().loginAs(randomISID + "2")
+		backup.at(0, inquiry(), 96, nil)
+		backup.expectSense(backup.at(0, read10(0, 1), 512, nil), 6, firstAdmitted)
+		backup.logOut()
+		stale := p.client().loginAs(randomISID + "3")
+		stale.expectSense(stale.at(0, write10(0, 1), 0, pattern(512, 1)), 6, firstBlocked)
+		stale.logOut()
+		p.client().loginAs(randomISID + "4").writeLUN0()
 	})
-	return store.m[shelfID("disk")].Known[0]
 }
 
 func TestAPortThatUsedAnEarlierDiskMustIdentifyTheNewOne(t *testing.T) {
@@ -122,7 +159,7 @@ func TestAPortThatUsedAnEarlierDiskMustIdentifyTheNewOne(t *testing.T) {
 		"another port": {stranger, nil, firstAdmitted},
 	} {
 		t.Run(name, func(t *testing.T) {
-			store := formerly(recordedPort(t, stale))
+			store := usedBy(t, stale)
 			for _, first := range [][]byte{c.first, nil} { // the decision outlasts the server
 				served(t, store, "other", func(_ *testing.T, p *portal) {
 					client := p.client().loginWith(c.isid, 0)
@@ -139,7 +176,7 @@ func TestAPortThatUsedAnEarlierDiskMustIdentifyTheNewOne(t *testing.T) {
 
 func TestAResizeOfAStaleQEMUIdentifiesNoDisk(t *testing.T) {
 	readCapacity := []byte{0x25, 9: 0}
-	served(t, keeping("other"), "other", func(_ *testing.T, p *portal) {
+	served(t, usedBy(t, randomISID+"1"), "other", func(_ *testing.T, p *portal) {
 		c := p.client().loginAs(randomISID)
 		c.expectSense(c.at(0, readCapacity, 8, nil), 6, firstAdmitted)
 		c.at(0, readCapacity, 8, nil)

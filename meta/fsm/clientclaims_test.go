@@ -1,6 +1,8 @@
 package fsm
 
 import (
+	"fmt"
+	"strings"
 	"testing"
 
 	bolt "go.etcd.io/bbolt"
@@ -58,6 +60,28 @@ func TestOnlyARefusedNBDClientCanBeUnblocked(t *testing.T) {
 		t.Errorf("the new guest is bound to %q", got)
 	}
 	b.check(t)
+}
+
+func TestRandomPortsOfOneInitiatorCrowdOutNoOtherClaim(t *testing.T) {
+	b := newBench(t)
+	b.level(t, ClaimLevel)
+	for i := range 2 * maxPorts {
+		c := binds("old", 1)
+		if i > 0 {
+			c.GetBindNbdClient().Client = fmt.Sprintf("iqn.test:a,i,0x80%010x", 100-i)
+		}
+		mustDo(t, b, c)
+	}
+	err := b.db.View(func(btx *bolt.Tx) error {
+		all := clientClaimTable{open(btx)}.records().keys(nil)
+		if newest := fmt.Sprintf("%010x", 101-2*maxPorts); len(all) != 1+maxPorts || !strings.HasSuffix(string(all[1]), newest) {
+			t.Errorf("claims %q", all)
+		}
+		return nil
+	})
+	if err != nil {
+		t.Fatal(err)
+	}
 }
 
 func TestABoundedTableForgetsItsOldestRecord(t *testing.T) {

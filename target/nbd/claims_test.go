@@ -8,11 +8,11 @@ import (
 	"os"
 	"path/filepath"
 	"strings"
-	"sync"
 	"testing"
 
 	"pstorage/blockstore/block"
 	"pstorage/blockstore/blocktest"
+	"pstorage/internal/claim"
 )
 
 // serveIdentified starts a server whose export "demo" is the given volume.
@@ -82,31 +82,15 @@ func TestABindingEndsWithItsClient(t *testing.T) {
 	})
 }
 
-// addressStore is a BindingStore in memory.
+// addressStore is a claim.Store that can fail.
 type addressStore struct {
-	mu      sync.Mutex
-	records map[bindingKey]Binding
+	claim.Memory
 	failure error
 }
 
-func (s *addressStore) Add(_ context.Context, b Binding) (string, error) {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	key := bindingKey{b.Export, b.Client}
-	have, exists := s.records[key]
-	if s.failure == nil && (!exists || have.Volume == b.Volume) {
-		s.records[key] = b
-	}
-	return have.Volume, s.failure
-}
-
-func (s *addressStore) Remove(b Binding) error {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	if key := (bindingKey{b.Export, b.Client}); s.records[key].Owner == b.Owner {
-		delete(s.records, key)
-	}
-	return nil
+func (s *addressStore) Find(ctx context.Context, c claim.Claim) (claim.Claim, error) {
+	found, _ := s.Memory.Find(ctx, c)
+	return found, s.failure
 }
 
 // overTCP lets a client use a server whose export "demo" has the given contents. It returns when
@@ -153,12 +137,22 @@ func writes(p *peer, s *shelf) {
 	<-s.closed
 }
 
-func isReset(p *peer, s *shelf) {
-	stays(p, s)
-	if err := errors.Join(p.Conn.(*net.TCPConn).SetLinger(0), p.Close()); err != nil {
-		p.t.Fatal(err)
+func keepsReading(p *peer, _ *shelf) {
+	p.enter("demo", features{structured: true})
+	p.request(header{cmd: cmdRead, length: 512}, nil)
+	p.read(simpleSize)
+}
+
+var isReset = resets(stays)
+
+func resets(client func(*peer, *shelf)) func(*peer, *shelf) {
+	return func(p *peer, s *shelf) {
+		client(p, s)
+		if err := errors.Join(p.Conn.(*net.TCPConn).SetLinger(0), p.Close()); err != nil {
+			p.t.Fatal(err)
+		}
+		<-s.closed
 	}
-	<-s.closed
 }
 
 func isRefused(advice string) func(*peer, *shelf) {
@@ -212,11 +206,13 @@ func TestALostConnectionBlocksItsAddressFromOtherData(t *testing.T) {
 		"reset":                   {clients{isReset}, true},
 		"lost, then a backup":     {clients{stays, reads}, true},
 		"lost, then the guest":    {clients{stays, writes}, false},
+		"a reader is cut off":     {clients{keepsReading}, false},
+		"a reader is interrupted": {clients{resets(keepsReading)}, false},
 		"does not reconnect":      {clients{staysOn("demo", features{})}, false},
 		"its export is read-only": {clients{staysOn("fixed", features{structured: true})}, false},
 	} {
 		t.Run(name, func(t *testing.T) {
-			store := &addressStore{records: map[bindingKey]Binding{}}
+			store := &addressStore{}
 			cfg := Config{AddressBindings: store}
 			for _, client := range c.before {
 				overTCP(t, cfg, 1, client)
@@ -225,8 +221,8 @@ func TestALostConnectionBlocksItsAddressFromOtherData(t *testing.T) {
 				overTCP(t, cfg, 2, isRefused("nbd unblock"))
 				overTCP(t, cfg, 1, writes)
 			}
-			if overTCP(t, cfg, 2, reads); len(store.records) > 0 {
-				t.Errorf("records are left: %v", store.records)
+			if overTCP(t, cfg, 2, reads); store.Len() > 0 {
+				t.Errorf("%d claims are left", store.Len())
 			}
 		})
 	}
@@ -234,4 +230,34 @@ func TestALostConnectionBlocksItsAddressFromOtherData(t *testing.T) {
 
 func TestAClientIsRefusedWhileItsBindingIsUnknown(t *testing.T) {
 	overTCP(t, Config{AddressBindings: &addressStore{failure: errors.New("no quorum")}}, 1, isRefused("no quorum"))
+}
+
+// slowStore stores a claim when it is told to.
+type slowStore struct {
+	claim.Memory
+	asked, may chan struct{}
+}
+
+func (s *slowStore) Add(ctx context.Context, c claim.Claim) (string, error) {
+	s.asked <- struct{}{}
+	<-s.may
+	return s.Memory.Add(ctx, c)
+}
+
+func TestOnlyTheFirstWriteWaitsForTheClaim(t *testing.T) {
+	store := &slowStore{asked: make(chan struct{}, 2), may: make(chan struct{})}
+	overTCP(t, Config{AddressBindings: store}, 1, func(p *peer, _ *shelf) {
+		p.enter("demo", features{structured: true})
+		for range 2 {
+			p.request(header{cmd: cmdWrite, length: 512}, make([]byte, 512))
+		}
+		<-store.asked
+		go close(store.may)
+		if p.read(simpleSize); store.Len() != 1 {
+			t.Error("a write was acknowledged without a claim")
+		}
+		if p.read(simpleSize); len(store.asked) > 0 {
+			t.Error("the claim was stored twice")
+		}
+	})
 }

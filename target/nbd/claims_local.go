@@ -14,21 +14,22 @@ import (
 	"strings"
 	"syscall"
 
+	"pstorage/internal/claim"
 	"pstorage/internal/process"
 )
 
-// processBindings stores the bindings of this host's processes. They outlive the server, but need
+// processClaims stores the claims of this host's processes. They outlive the server, but need
 // not survive a reboot.
 //
 // A record is a file named PID.START.BOOT.HASH, where HASH stands for the export name. It contains
 // the volume's ID and Contents, and a newline. The next release reads these files.
-type processBindings struct {
+type processClaims struct {
 	dir string // empty: nothing is recorded
 	log *slog.Logger
 }
 
 // removeEnded removes the records of processes that have ended.
-func (p processBindings) removeEnded() {
+func (p processClaims) removeEnded() {
 	old, _ := os.ReadDir(p.dir) // a stale record matches no process
 	for _, file := range old {
 		if id := process.Identity(recordedPID(file)); id == "" || !strings.HasPrefix(file.Name(), id+".") {
@@ -45,12 +46,12 @@ func recordedPID(file os.DirEntry) int {
 
 func exportSuffix(export string) string { return fmt.Sprintf(".%x", sha256.Sum256([]byte(export))) }
 
-func (p processBindings) path(b Binding) string {
-	return filepath.Join(p.dir, b.Client+exportSuffix(b.Export))
+func (p processClaims) path(c claim.Claim) string {
+	return filepath.Join(p.dir, c.Client+exportSuffix(c.Name))
 }
 
 // identify returns the identity of a connection's process, or "" if it is not visible here.
-func (p processBindings) identify(nc net.Conn, export string) string {
+func (p processClaims) identify(nc net.Conn, export string) string {
 	socket, ok := nc.(syscall.Conn)
 	switch {
 	case !ok || p.dir == "" || !isLocal(nc):
@@ -69,21 +70,29 @@ func (p processBindings) identify(nc net.Conn, export string) string {
 	return process.Identity(process.TCPPeer(nc, recorded))
 }
 
-// Add implements BindingStore.
-func (p processBindings) Add(_ context.Context, b Binding) (string, error) {
-	recorded, err := os.ReadFile(p.path(b))
-	if len(recorded) > 0 || err != nil && !errors.Is(err, fs.ErrNotExist) {
-		return strings.TrimSuffix(string(recorded), "\n"), err
+// Find implements claim.Store.
+func (p processClaims) Find(_ context.Context, c claim.Claim) (claim.Claim, error) {
+	recorded, err := os.ReadFile(p.path(c))
+	if c.Data = strings.TrimSuffix(string(recorded), "\n"); errors.Is(err, fs.ErrNotExist) {
+		return c, nil
 	}
-	if err := errors.Join(os.MkdirAll(p.dir, 0o700), os.WriteFile(p.path(b), []byte(b.Volume+"\n"), 0o600)); err != nil {
+	return c, err
+}
+
+// Add implements claim.Store.
+func (p processClaims) Add(ctx context.Context, c claim.Claim) (string, error) {
+	if found, err := p.Find(ctx, c); found.Data != "" || err != nil {
+		return found.Data, err
+	}
+	if err := errors.Join(os.MkdirAll(p.dir, 0o700), os.WriteFile(p.path(c), []byte(c.Data+"\n"), 0o600)); err != nil {
 		p.log.Warn("nbd: cannot record the client's volume, so it will reconnect by name alone", "error", err)
 	}
 	return "", nil
 }
 
-// Remove implements BindingStore.
-func (p processBindings) Remove(b Binding) error {
-	if err := os.Remove(p.path(b)); !errors.Is(err, fs.ErrNotExist) {
+// Remove implements claim.Store.
+func (p processClaims) Remove(c claim.Claim) error {
+	if err := os.Remove(p.path(c)); !errors.Is(err, fs.ErrNotExist) {
 		return err
 	}
 	return nil

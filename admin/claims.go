@@ -1,0 +1,169 @@
+package admin
+
+import (
+	"context"
+	"net/netip"
+	"slices"
+	"strconv"
+	"strings"
+
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
+
+	"pstorage/admin/views"
+	"pstorage/internal/claim"
+	"pstorage/internal/english"
+	"pstorage/meta/metapb"
+	"pstorage/meta/targetpb"
+)
+
+// maxClaimWarnings limits the clients that one operation names.
+const maxClaimWarnings = 10
+
+type clearingClaimsKey struct{}
+
+// ClearingClaims returns a context in which a rollback, rename or deletion clears the claims that
+// it invalidates, if clearing is set. The caller thereby confirms that their clients have stopped.
+func ClearingClaims(ctx context.Context, clearing bool) context.Context {
+	return context.WithValue(ctx, clearingClaimsKey{}, clearing)
+}
+
+// Claims lists the claims of a volume, an NBD export or a LUN (TARGET/NUMBER), or without a name
+// all.
+func (c *Client) Claims(ctx context.Context, name string) ([]views.Claim, error) {
+	reply, err := callMeta(ctx, c, metapb.MetaClient.ListClaims, claimsNamed(name))
+	return views.NewClaims(reply.GetClaims()), c.Explain("list claims", err)
+}
+
+// ClearClaims deletes the claims of a client under a name as in Claims, and returns them. The
+// client must have stopped, or have removed its device. It then gets the present data.
+func (c *Client) ClearClaims(ctx context.Context, name, client string) ([]views.Claim, error) {
+	if name == "" {
+		return nil, Errorf(Invalid, "specify a volume, an export or a LUN")
+	}
+	if address, err := netip.ParseAddr(client); err == nil {
+		client = address.Unmap().WithZone("").String()
+	}
+	reply, err := callMeta(ctx, c, metapb.MetaClient.ListClaims, claimsNamed(name))
+	if err != nil {
+		return nil, c.Explain("clear claims", err)
+	}
+	all := slices.DeleteFunc(reply.GetClaims(), func(one *metapb.Claim) bool { return !strings.EqualFold(claim.Initiator(one.Client), client) })
+	if len(all) == 0 {
+		return nil, Errorf(NotFound, "client %s has no claim to %s", client, name)
+	}
+	if i := slices.IndexFunc(all, isBlockedLUN); i >= 0 { // a session that has stayed remembers its disk
+		lun := claim.ParseName(all[i].Name)
+		request := &targetpb.SetLunRequest{Name: lun.Target, Number: lun.Number, Unblock: []string{claim.Initiator(all[i].Client)}}
+		if _, err := callTargets(ctx, c, "unblock "+lun.String(), targetpb.TargetsClient.SetLun, request); err != nil {
+			c.notify(Warning, "%v; if the initiator is logged in, it must log in again", err)
+		}
+	}
+	return views.NewClaims(all), clearClaims(ctx, c, all)
+}
+
+func isBlockedLUN(c *metapb.Claim) bool {
+	return c.Stale && c.Path != "" && claim.ParseName(c.Name).Target != ""
+}
+
+// claimsNamed returns the request for each meaning that a name can have.
+func claimsNamed(name string) *metapb.ListClaimsRequest {
+	if name == "" {
+		return &metapb.ListClaimsRequest{}
+	}
+	volume := strings.TrimPrefix(name, "/")
+	r := &metapb.ListClaimsRequest{Path: "/" + volume, Names: slices.Compact([]string{name, volume, claim.Automatic(volume)})}
+	target, text, _ := strings.Cut(name, "/")
+	if number, err := strconv.ParseUint(text, 10, 32); err == nil && target != "" {
+		iqn, _ := IQN(target) // it fails only for an empty name
+		r.Names = append(r.Names, claim.LUN(iqn, uint32(number)))
+	}
+	return r
+}
+
+func volumeClaims(name string) *metapb.ListClaimsRequest {
+	return &metapb.ListClaimsRequest{Path: "/" + strings.TrimPrefix(name, "/")}
+}
+
+func lunClaims(target string, luns ...*targetpb.Lun) *metapb.ListClaimsRequest {
+	r := &metapb.ListClaimsRequest{}
+	for _, l := range luns {
+		r.Names = append(r.Names, claim.LUN(target, l.GetNumber()))
+	}
+	return r
+}
+
+// findClaims returns the requested claims that are stale, or those that are not. Metadata servers
+// up to 0.5 list none.
+func findClaims(ctx context.Context, c *Client, r *metapb.ListClaimsRequest, stale bool) ([]*metapb.Claim, error) {
+	if r.Path == "" && len(r.Names) == 0 {
+		return nil, nil
+	}
+	reply, err := callMeta(unconditional(ctx), c, metapb.MetaClient.ListClaims, r)
+	if status.Code(err) == codes.Unimplemented {
+		return nil, nil
+	}
+	return slices.DeleteFunc(reply.GetClaims(), func(one *metapb.Claim) bool { return one.Stale != stale }), c.Explain("list claims", err)
+}
+
+func clearClaims(ctx context.Context, c *Client, all []*metapb.Claim) error {
+	if len(all) == 0 {
+		return nil
+	}
+	_, err := callMeta(unconditional(ctx), c, metapb.MetaClient.ClearClaims, &metapb.Claims{Claims: all})
+	return c.Explain("clear claims", err)
+}
+
+// invalidating runs an operation that may invalidate the requested claims. It then clears those, or
+// names their clients.
+func invalidating(ctx context.Context, c *Client, r *metapb.ListClaimsRequest, operation func() error) error {
+	clearing, _ := ctx.Value(clearingClaimsKey{}).(bool)
+	before, err := findClaims(ctx, c, r, false)
+	if err == nil && clearing { // also those that an earlier operation has invalidated
+		var earlier []*metapb.Claim
+		earlier, err = findClaims(ctx, c, r, true)
+		before = append(before, earlier...)
+	}
+	if err == nil {
+		err = operation()
+	}
+	if err != nil {
+		return err
+	}
+	r = &metapb.ListClaimsRequest{}
+	for _, one := range before {
+		if !slices.Contains(r.Names, one.Name) {
+			r.Names = append(r.Names, one.Name)
+		}
+	}
+	stale, err := findClaims(ctx, c, r, true)
+	if err == nil && clearing {
+		err = clearClaims(ctx, c, stale)
+	}
+	if err != nil { // the operation itself has succeeded
+		c.notify(Warning, `%v; check "pstorage claims list"`, err)
+	} else if !clearing {
+		warnOfClaims(c, stale)
+	}
+	return nil
+}
+
+func warnOfClaims(c *Client, all []*metapb.Claim) {
+	list := views.NewClaims(all)
+	for _, one := range list[:min(len(list), maxClaimWarnings)] {
+		c.notify(Warning, "client %[1]s may still hold the old data of %[2]s, and will be refused if it reconnects; "+
+			"once it has stopped, run: pstorage claims clear '%[2]s' %[1]s", views.Printable(one.Client), views.Printable(one.Name))
+	}
+	if len(list) > maxClaimWarnings {
+		c.notify(Warning, `"pstorage claims list" shows %d more`, len(list)-maxClaimWarnings)
+	}
+}
+
+// claimsSentence returns a space and a sentence for a question, or nothing if there are no claims.
+func claimsSentence(all []views.Claim) string {
+	clients := slices.Compact(slices.Sorted(slices.Values(views.Map(all, func(c views.Claim) string { return views.Printable(c.Client) }))))
+	if len(clients) == 0 {
+		return ""
+	}
+	return " " + english.Capital(english.Names("client", clients, len(clients))) + " may still hold the present data, and will be refused other data."
+}
