@@ -240,7 +240,7 @@ func (c *Client) keepOpen(ctx context.Context, i *metapb.Inode) (gone func(bool)
 	if err != nil {
 		return nil, err
 	}
-	if inUse && n.leased.Load() == nil { // a write that waits for space holds n.mu
+	if inUse && !n.staysHeld() { // a write that waits for space holds n.mu
 		if err := n.hold(ctx); err != nil {
 			n.named(false)
 			return nil, err

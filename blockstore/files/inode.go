@@ -8,6 +8,7 @@ import (
 	"syscall"
 	"time"
 
+	"pstorage/blockstore/block"
 	"pstorage/meta/metapb"
 )
 
@@ -38,6 +39,7 @@ type inode struct {
 	writers  int           // those of them that are open for writing; Client.mu
 	written  bool          // there was a writer; Client.mu
 	claimed  bool          // this client is the only writer of the small file; Client.mu
+	closing  bool          // release has decided to give the lease back; Client.mu
 	timer    *time.Timer   // releases it after the last Close; Client.mu
 	unnaming chan struct{} // closed when its name is gone, or stays; nil: nobody is taking it; Client.mu
 
@@ -98,10 +100,12 @@ func (c *Client) open(ctx context.Context, id ID, writer bool) (File, error) {
 		err = syscall.EISDIR
 	case i.Kind == metapb.InodeKind_SYMLINK:
 		err = syscall.ELOOP
+	case n.removed.Load() && !n.staysHeld(): // it is deleted with its lease
+		err = syscall.ENOENT
 	}
 	if err != nil {
 		if last := n.leave(writer); last && n.removed.Load() {
-			n.releaseIfUnused()
+			go n.releaseIfUnused()
 		}
 		return nil, err
 	}
@@ -299,6 +303,22 @@ func (n *inode) releaseIfUnused() {
 	}
 }
 
+// beginRelease decides whether the lease is given back. A user that comes later cannot prevent it.
+func (n *inode) beginRelease(force bool) bool {
+	n.c.mu.Lock()
+	defer n.c.mu.Unlock()
+	n.closing = force || !n.keepsLocked()
+	return n.closing
+}
+
+// staysHeld tells a user whether this client has the lease, and is not about to give it back.
+func (n *inode) staysHeld() bool {
+	n.c.mu.Lock()
+	defer n.c.mu.Unlock()
+	v := n.leased.Load()
+	return v != nil && !n.closing && !block.IsDead(v.Volume)
+}
+
 // release gives the lease back unless the users need it; with force, in any case. It forgets an
 // inode without users.
 func (n *inode) release(force bool) error {
@@ -307,7 +327,7 @@ func (n *inode) release(force bool) error {
 	}
 	n.mu.Lock()
 	defer n.unlock()
-	if !force && n.keeps() {
+	if !n.beginRelease(force) {
 		return nil
 	}
 	err := n.commitSmall(n.c.alive)
@@ -316,13 +336,12 @@ func (n *inode) release(force bool) error {
 	}
 	n.discardSmall(err)
 	n.volume = nil
+	n.leased.Store(nil)
 	n.modified.Store(0)
-	if n.losses.unreported() && !n.removed.Load() { // the next Sync reports it
-		return err
-	}
+	unreported := n.losses.unreported() && !n.removed.Load() // the next Sync reports it
 	n.c.mu.Lock()
 	defer n.c.mu.Unlock()
-	if n.users == 0 && n.unnaming == nil && n.c.inodes[n.id] == n {
+	if n.closing = false; !unreported && n.users == 0 && n.unnaming == nil && n.c.inodes[n.id] == n {
 		delete(n.c.inodes, n.id)
 	}
 	return err

@@ -1,6 +1,7 @@
 package files_test
 
 import (
+	"bytes"
 	"context"
 	"errors"
 	"sync"
@@ -9,6 +10,7 @@ import (
 
 	"google.golang.org/grpc"
 
+	"pstorage/blockstore"
 	"pstorage/blockstore/files"
 	"pstorage/meta/client"
 	"pstorage/meta/metapb"
@@ -109,4 +111,59 @@ func TestAnOpenFileSurvivesARenameThatExpectedAnother(t *testing.T) {
 		t.Errorf("the name belongs to file %d, want %d: %v", i.ID, ids["ours"], err)
 	}
 	wants(t, "unmount", c.Close(), 0)
+}
+
+// closing are metadata servers that do something else just before they take a lease back.
+type closing struct {
+	*client.Client
+	before func()
+}
+
+func (m closing) CloseFile(ctx context.Context, in *metapb.CloseFileRequest, o ...grpc.CallOption) (*metapb.CloseFileReply, error) {
+	m.before()
+	return m.Client.CloseFile(ctx, in, o...)
+}
+
+// whileClosing returns a client with an open volume "f". It calls do once, when it is about to give
+// that lease back.
+func whileClosing(t *testing.T, content []byte, do func(*files.Client, files.ID)) (*files.Client, files.File) {
+	meta, identity := start(t).mount(t).meta, blockstore.Identity{ID: [16]byte{99}, Incarnation: 1}
+	var c *files.Client
+	var info files.Info
+	store, err := blockstore.New(blockstore.Config{Identity: identity, Meta: closing{meta, sync.OnceFunc(func() { do(c, info.ID) })}})
+	wants(t, "connect", err, 0)
+	c = files.NewClient(files.Config{Store: store, Identity: identity, Meta: interleaved{meta, func() {}}, Idle: 1})
+	t.Cleanup(func() { wants(t, "unmount", errors.Join(c.Close(), store.Close()), 0) })
+	info, err = c.Create(t.Context(), files.Root, "f", files.New{Mode: 0o600})
+	wants(t, "create", err, 0)
+	f, err := c.Open(t.Context(), info.ID)
+	wants(t, "open", err, 0)
+	wants(t, "write", f.WriteAt(t.Context(), content, 0), 0)
+	return c, f
+}
+
+func TestARemovedFileCannotBeOpenedWhileItsLastUserClosesIt(t *testing.T) {
+	t.Parallel()
+	var opened error
+	c, f := whileClosing(t, make([]byte, 2*files.MaxSmall), func(c *files.Client, id files.ID) { _, opened = c.OpenForReading(t.Context(), id) })
+	wants(t, "remove", c.Remove(t.Context(), files.Root, "f", files.Regular), 0)
+	wants(t, "close", f.Close(), 0)
+	wants(t, "open", opened, syscall.ENOENT)
+}
+
+func TestAReaderKeepsAFileThatIsRemovedWhileItsLeaseIsGivenBack(t *testing.T) {
+	t.Parallel()
+	want := bytes.Repeat([]byte("data"), files.MaxSmall)
+	ctx, removed := watched{t.Context(), make(chan struct{}, 1)}, make(chan error, 1)
+	var reader files.File
+	_, f := whileClosing(t, want, func(c *files.Client, id files.ID) {
+		var err error
+		reader, err = c.OpenForReading(t.Context(), id)
+		go func() { removed <- errors.Join(err, c.Remove(ctx, files.Root, "f", files.Regular)) }()
+		<-ctx.waits
+	})
+	wants(t, "close", f.Close(), 0)
+	wants(t, "remove", <-removed, 0)
+	wantContent(t, reader, want)
+	wants(t, "close the reader", reader.Close(), 0)
 }

@@ -12,9 +12,9 @@ import (
 
 // retries makes the kernel's second attempt to resolve a path succeed.
 //
-// After ESTALE the kernel tries only once more, and another host may replace the file again between
-// that lookup and the open. So the lookup of a thread that was told ESTALE opens a small file at
-// once, and keeps it for that thread.
+// After ESTALE the kernel tries only once more, and the file may be replaced again between that
+// lookup and the open. So the lookup of a thread that was told ESTALE opens the file at once, and
+// keeps it for that thread.
 type retries struct {
 	mu       sync.Mutex
 	byThread map[uint32]*retry
@@ -86,13 +86,13 @@ func (s *system) pathStatus(c *call, err error) fuse.Status {
 	return s.nodeStatus(err)
 }
 
-// lookup finds a name. In a second attempt it also keeps a small file open.
+// lookup finds a name. In a second attempt it also keeps a regular file open.
 func (s *system) lookup(c *call, directory files.ID, name string) (info files.Info, err error) {
 	const attempts = 10
 	for range attempts {
 		info, err = s.names.Lookup(c, directory, name)
-		small := err == nil && info.Kind == files.Regular && info.Size <= files.MaxSmall && !only(info.ID)
-		if !small || !s.retries.awaitsLookup(c.process) {
+		regular := err == nil && info.Kind == files.Regular && !only(info.ID)
+		if !regular || !s.retries.awaitsLookup(c.process) {
 			break
 		}
 		file, err := s.names.OpenForReading(c, info.ID)

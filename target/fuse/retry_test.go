@@ -2,6 +2,7 @@ package fuse
 
 import (
 	"context"
+	"errors"
 	"log/slog"
 	"testing"
 	"testing/synctest"
@@ -32,6 +33,9 @@ func TestAFileThatIsReplacedTwiceOpensInTheSecondAttempt(t *testing.T) {
 		names := &unopenable{Namespace: filestest.New(), gone: true}
 		info, err := names.Create(t.Context(), files.Root, "config", files.New{})
 		must(t, err)
+		large, err := names.Namespace.Open(t.Context(), info.ID)
+		must(t, err)
+		must(t, errors.Join(large.Truncate(t.Context(), 2*files.MaxSmall), large.Close()))
 		s := newSystem(extend(names, Options{}), slog.New(slog.DiscardHandler))
 		open := &fuse.OpenIn{InHeader: fuse.InHeader{NodeId: uint64(info.ID)}}
 		if got := s.Open(nil, open, &fuse.OpenOut{}); got != fuse.Status(unix.ESTALE) {
