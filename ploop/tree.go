@@ -6,6 +6,7 @@ import (
 	"io/fs"
 	"slices"
 
+	"pstorage/blockstore/block"
 	"pstorage/ploop/descriptor"
 	"pstorage/ploop/image"
 )
@@ -25,6 +26,7 @@ type Tree struct {
 	files  Files
 	name   string // of the descriptor
 	isNew  bool   // the descriptor does not exist yet
+	lazy   bool   // as image.Options.Lazy
 	unlock func()
 }
 
@@ -135,6 +137,18 @@ func (t *Tree) Disk(id descriptor.GUID, write bool) (*image.Disk, error) {
 	return complete(d, t.Find(id).File, t.Size)
 }
 
+// Device is Disk for a front end, whose clients may only read. It leaves the images as they are
+// until the first write.
+func (t *Tree) Device(id descriptor.GUID, write bool) (block.Device, error) {
+	t.lazy = true
+	defer func() { t.lazy = false }()
+	d, err := t.Disk(id, write)
+	if err != nil {
+		return nil, err
+	}
+	return d, nil
+}
+
 // open opens the images of a state, which may be temporary.
 func (t *Tree) open(id descriptor.GUID, write bool) (*image.Disk, error) {
 	if t.Find(id) == nil {
@@ -177,7 +191,7 @@ func (t *Tree) openImages(names []string, o image.Options) (*image.Disk, error) 
 
 // options returns how images are opened. lowest: the first of them is the lowest one.
 func (t *Tree) options(readOnly, lowest bool) image.Options {
-	o := image.Options{ReadOnly: readOnly}
+	o := image.Options{ReadOnly: readOnly, Lazy: t.lazy}
 	if t.Raw && lowest {
 		o.RawCluster = t.Cluster
 	}

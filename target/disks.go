@@ -134,7 +134,7 @@ func (v *Volumes) useDisk(ctx context.Context, name string, d diskName) (block.D
 		if err := e.closeFormerNames(ctx); err != nil {
 			return nil, err
 		}
-		disk, err := v.disks.Open(ctx, d.path, state.id, !info.ReadOnly)
+		disk, err := v.disks.OpenDevice(ctx, d.path, state.id, !info.ReadOnly)
 		if err != nil {
 			return nil, explainDisk(err)
 		}

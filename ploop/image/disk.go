@@ -36,6 +36,9 @@ type Disk struct {
 	failed   atomic.Pointer[error] // a sync has failed
 	leased   atomic.Pointer[[]leased]
 
+	untouched atomic.Bool // the top file is not marked as open yet (Options.Lazy)
+	touching  sync.Mutex
+
 	everCached atomic.Bool // a change without FUA has arrived
 
 	losses losses
@@ -45,6 +48,9 @@ type Disk struct {
 // Options says how a Disk is opened.
 type Options struct {
 	ReadOnly bool
+	// Lazy leaves the files as they are until the first change. Only the methods of block.Device may
+	// then be used.
+	Lazy bool
 	// RawCluster is the size of a cluster if the lowest file has the plain contents of a disk, else 0.
 	RawCluster int64
 }
@@ -58,7 +64,7 @@ func Open(files []File, o Options) (*Disk, error) {
 		err = d.loadBitmaps()
 	}
 	if err == nil && !o.ReadOnly {
-		err = d.prepare()
+		err = d.prepare(o.Lazy)
 	}
 	if err != nil {
 		return nil, errors.Join(err, closeAll(files))
@@ -110,8 +116,9 @@ func verify(l *layer) error {
 
 func (d *Disk) top() *layer { return d.layers[0] }
 
-// prepare readies the top image for writing, and marks it as open.
-func (d *Disk) prepare() error {
+// prepare readies the top image for writing, and marks it as open. If lazy is set, the first
+// change does the latter.
+func (d *Disk) prepare(lazy bool) error {
 	top := d.top()
 	if top.raw {
 		return nil
@@ -135,10 +142,28 @@ func (d *Disk) prepare() error {
 	if length < d.space.end {
 		return damaged("the data area starts beyond the end of the file")
 	}
-	if err := top.file.Truncate(d.space.end); err != nil {
+	if d.untouched.Store(true); lazy && !d.losses.before { // an image that was left open has to be closed properly
+		return nil
+	}
+	return d.touch()
+}
+
+// touch marks the top file as open. That must be durable before anything else in it changes.
+func (d *Disk) touch() error {
+	if !d.untouched.Load() {
+		return nil
+	}
+	d.touching.Lock()
+	defer d.touching.Unlock()
+	if !d.untouched.Load() {
+		return nil
+	}
+	if err := d.top().file.Truncate(d.space.end); err != nil {
 		return err
 	}
-	return d.writeHeader()
+	err := d.writeHeader()
+	d.untouched.Store(err != nil)
+	return err
 }
 
 func (d *Disk) writeHeader() error {
@@ -165,7 +190,7 @@ func (d *Disk) Close() error {
 	d.life.Unlock()
 	d.inFlight.Wait()
 	var err error
-	if !d.readOnly {
+	if !d.readOnly && !d.untouched.Load() {
 		err = d.finish()
 	}
 	if d.lower != nil {

@@ -70,7 +70,7 @@ func (d *Disk) serverOf(r *block.Request, cluster int64) (server, int64) {
 	if !found || r.Offset+r.Length > l.head.Size {
 		return nil, 0
 	}
-	if r.Op == block.Write && (l != d.top() || d.lower != nil || d.failed.Load() != nil || d.durable(r) && !d.settled(cluster)) {
+	if r.Op == block.Write && (d.untouched.Load() || l != d.top() || d.lower != nil || d.failed.Load() != nil || d.durable(r) && !d.settled(cluster)) {
 		return nil, 0
 	}
 	file, _ := l.file.(server)

@@ -44,7 +44,7 @@ func (d *Disk) push(l *layer) error {
 	d.noteLeases()
 	err := d.closeLayer(old)
 	if err == nil {
-		err = d.prepare()
+		err = d.prepare(false)
 	}
 	if err != nil {
 		err = d.fail(err)

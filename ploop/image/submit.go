@@ -76,6 +76,11 @@ func (d *Disk) serve(r *block.Request) (err error) {
 	if failed := d.failed.Load(); failed != nil && r.Op != block.Read {
 		return *failed
 	}
+	if r.Op != block.Read && r.Op != block.Flush {
+		if err := d.touch(); err != nil {
+			return deviceError(err)
+		}
+	}
 	switch r.Op {
 	case block.Flush:
 		return d.Flush()

@@ -121,14 +121,28 @@ func (d *Disks) Describe(ctx context.Context, name string) (_ *descriptor.Descri
 
 // Open opens a disk as it is in a state.
 func (d *Disks) Open(ctx context.Context, name string, id descriptor.GUID, write bool) (*image.Disk, error) {
-	f, err := d.Folder(ctx, path.Dir(name))
-	if err != nil {
-		return nil, err
-	}
-	t, err := ploop.Open(f, path.Base(name), "")
+	t, err := d.tree(ctx, name)
 	if err != nil {
 		return nil, err
 	}
 	defer t.Close()
 	return t.Disk(id, write)
+}
+
+// OpenDevice is Open for a front end. It leaves the images as they are until the first write.
+func (d *Disks) OpenDevice(ctx context.Context, name string, id descriptor.GUID, write bool) (block.Device, error) {
+	t, err := d.tree(ctx, name)
+	if err != nil {
+		return nil, err
+	}
+	defer t.Close()
+	return t.Device(id, write)
+}
+
+func (d *Disks) tree(ctx context.Context, name string) (*ploop.Tree, error) {
+	f, err := d.Folder(ctx, path.Dir(name))
+	if err != nil {
+		return nil, err
+	}
+	return ploop.Open(f, path.Base(name), "")
 }

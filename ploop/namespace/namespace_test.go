@@ -1,6 +1,7 @@
 package namespace_test
 
 import (
+	"bytes"
 	"errors"
 	"math/rand/v2"
 	"testing"
@@ -208,4 +209,26 @@ func TestASnapshotKeepsOwnerAndMode(t *testing.T) {
 		}
 		return nil
 	})
+}
+
+func TestADeviceChangesNoImageBeforeItsFirstWrite(t *testing.T) {
+	t.Parallel()
+	h, ctx := start(t)(1), t.Context()
+	h.create(t)
+	_, directory, err := h.Describe(ctx, disk)
+	must(t, err)
+	data := blocktest.Bytes(1, 4096)
+	for _, r := range []*block.Request{blocktest.Write(0, data), blocktest.Read(0, 4096), blocktest.Write(0, data)} {
+		before, err := h.names.Lookup(ctx, directory, "root.hds")
+		must(t, err)
+		device, err := h.OpenDevice(ctx, disk, descriptor.Top, true)
+		must(t, err)
+		blocktest.Do(device, r, &block.Request{Op: block.Flush})
+		must(t, errors.Join(r.Err, device.Close()))
+		after, err := h.names.Lookup(ctx, directory, "root.hds")
+		must(t, err)
+		if changed := !after.Modified.Equal(before.Modified); changed != (r.Op == block.Write) || !bytes.Equal(r.Data, data) {
+			t.Errorf("operation %v: the image has changed: %v, or the data differs", r.Op, changed)
+		}
+	}
 }
