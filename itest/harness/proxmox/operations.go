@@ -3,11 +3,13 @@ package proxmox
 import (
 	"bytes"
 	"encoding/json"
+	"fmt"
 	"slices"
 	"strings"
 	"time"
 
 	"pstorage/internal/retry"
+	"pstorage/itest/harness/eventually"
 )
 
 // Scenarios work both with the stand-ins and with the modules of Proxmox VE.
@@ -15,7 +17,7 @@ var Scenarios = []Scenario{
 	{Name: "disks", steps: func(s *site) {
 		s.each(allocation, refusals, resizing, renaming, streams, noPlace, failedWriteback, space, silentCommand)
 	}},
-	{Name: "snapshots", steps: func(s *site) { s.each(snapshots, containerBackup, templates, snapshotClone) }},
+	{Name: "snapshots", steps: func(s *site) { s.each(snapshots, containerBackup, templates, snapshotClone, idleDisks) }},
 	{Name: "hosts", steps: func(s *site) { s.each(liveMigration, leftovers, sharedDisk, deadHost, frozenHost, clusterDown) }},
 	{Name: "recovery", steps: recovery},
 	{Name: "orphans", steps: orphans},
@@ -308,6 +310,35 @@ func templates(s *site) {
 	equal("disks", a.list(nil), []string{template, nested, larger, extra})
 	a.verify(larger, padded(data, 2<<20))
 	a.free(larger, nested, template, extra)
+}
+
+// idleDisks follows clones and backups, after which Proxmox VE deactivates nothing.
+func idleDisks(s *site) {
+	s.doing = "idle disks"
+	a := s.a
+	template := a.call("vdisk_create_base", a.alloc(100))[0]
+	stopped, data := a.filled(101)
+	running, pending := a.alloc(102), a.alloc(103)
+	a.call("volume_snapshot", stopped, "old")
+	a.activate(template)
+	a.activate(stopped, "old")
+	a.activate(pending)
+	release := a.hold(a.activate(running))
+	// The host's first process stands for a task that has not opened its disk yet.
+	a.shell(`cd /run/pstorage/proxmox/active/*; echo "1 $(cut -d ' ' -f 22 /proc/1/stat) 0" >>vm-103-disk-0; touch -d '1 minute ago' *`)
+	a.status()
+	must(eventually.Poll(s.ctx, 100*time.Millisecond, func() error {
+		if left := a.shell(`ls /run/pstorage/proxmox/active/* | xargs`); left != "vm-102-disk-0 vm-103-disk-0" {
+			return fmt.Errorf("active disks: %s", left)
+		}
+		return nil
+	}))
+	a.shell(`flock /run/pstorage/proxmox/*.idle true`)
+	equal("devices", a.mapped(), "[fast/vm-102-disk-0 fast/vm-103-disk-0]")
+	equal("attachments of the template", s.attached(template), "[]")
+	release()
+	a.verify(stopped, data)
+	a.free(template, stopped, running, pending)
 }
 
 // snapshotClone deletes the snapshot and the disk from which a linked clone reads.

@@ -126,6 +126,7 @@ sub deactivate_storage (@) { return 1 }
 sub status ($class, $storeid, $scfg, @) {
     my $cluster = cluster($storeid, $scfg)->within(STATUS_TIMEOUT);
     my ($total, $free) = $cluster->run(['stat'])->{allocatable}->@{qw(total free)};
+    eval { deactivate_idle_disks(cluster($storeid, $scfg)) };
     my $used = $total - $free;
     for my $quota ($cluster->quotas) {
         my $left = max(0, $quota->{limit} - $quota->{used});

@@ -12,11 +12,12 @@ use v5.36;
 use Exporter qw(import);
 use List::Util qw(first);
 
+use PVE::Storage::Custom::PStorage::Activations;
 use PVE::Storage::Custom::PStorage::Device;
 use PVE::Storage::Custom::PStorage::Host;
-use PVE::Storage::Custom::PStorage::Process qw(undo_on_error);
+use PVE::Storage::Custom::PStorage::Process qw(in_background undo_on_error);
 
-our @EXPORT = qw(activate deactivate is_shared release);
+our @EXPORT = qw(activate deactivate deactivate_idle_disks is_shared release);
 
 # Returns the state of this host's attachment, or "none" if it has never had one.
 my sub local_state ($attachments) {
@@ -129,26 +130,52 @@ sub activate ($cluster, $disk) {
     check_membership($cluster->name);
     start_front_end();
     my $lock = lock_device($cluster->export($disk));
+    note_activation($cluster, $disk);
     return $disk->{snapshot}
         ? activate_snapshot($cluster, $disk)
         : activate_volume($cluster, $disk, $was_owner);
 }
 
-# Makes a disk inactive on this host. It fails if the device is in use, or if its writes cannot be
-# flushed, unless the option discard is set. Returns the other hosts to which the disk is attached.
-sub deactivate ($cluster, $disk, %options) {
+my sub deactivate_locked ($cluster, $disk, %options) {
     my $export = $cluster->export($disk);
-    my $lock = lock_device($export);
+    my $attachments;
     if ($disk->{snapshot}) {
         unmap_device($export);
         unlink(state_file($export, 'snapshot'));
-        return;
+    } else {
+        $attachments = $cluster->attachments($disk);
+        unmap_device($export, discard => $options{discard} || !is_attached($attachments));
+        $cluster->run(['detach', $export])
+            if local_state($attachments // []) !~ /\A(?:none|detached)\z/;
     }
-    my $attachments = $cluster->attachments($disk);
-    unmap_device($export, discard => $options{discard} || !is_attached($attachments));
-    return if !$attachments;
-    $cluster->run(['detach', $export]) if local_state($attachments) !~ /\A(?:none|detached)\z/;
-    return other_hosts($attachments);
+    forget_activation($cluster, $disk);
+    return other_hosts($attachments // []);
+}
+
+# Makes a disk inactive on this host. It fails if the device is in use, or if its writes cannot be
+# flushed, unless the option discard is set. Returns the other hosts to which the disk is attached.
+sub deactivate ($cluster, $disk, %options) {
+    my $lock = lock_device($cluster->export($disk));
+    return deactivate_locked($cluster, $disk, %options);
+}
+
+my sub deactivate_if_idle ($cluster, $disk, $mapping) {
+    my $lock = lock_device($cluster->export($disk));
+    return if !is_abandoned($cluster, $disk);
+    postpone_check($cluster, $disk);
+    return if $mapping && ($mapping->{has_descriptor} || is_mounted($mapping->{device}));
+    deactivate_locked($cluster, $disk);
+}
+
+# Deactivates the disks that finished tasks have left active, and that nothing has open. They would
+# count as being in use, and so prevent a failover or the maintenance of this host. It returns at
+# once, and a disk that cannot be deactivated is tried again by a later call.
+sub deactivate_idle_disks ($cluster) {
+    my @disks = abandoned_disks($cluster) or return;
+    in_background(state_file($cluster->path(''), 'idle'), sub {
+        my %mappings = mappings_with_users();
+        eval { deactivate_if_idle($cluster, $_, $mappings{ $cluster->export($_) }) } for @disks;
+    });
 }
 
 # Prepares a disk for an operation that requires it to be unused: a rollback, a rename or a

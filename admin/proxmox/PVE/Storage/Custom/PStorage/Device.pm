@@ -13,13 +13,13 @@ use Digest::SHA qw(sha256_hex);
 use Exporter qw(import);
 use Fcntl qw(LOCK_EX LOCK_NB O_EXCL O_RDONLY);
 use File::Path qw(make_path);
-use List::Util qw(any first);
+use List::Util qw(first);
 
 use PVE::Storage::Custom::PStorage::Process;
 
 our @EXPORT = qw(
-    device_path is_open lock_device map_device mapped_snapshots mapping state_file unmap_device
-    wait_for_size
+    device_path is_mounted is_open lock_device map_device mapped_snapshots mapping
+    mappings_with_users state_file unmap_device wait_for_size
 );
 
 use constant {
@@ -67,22 +67,34 @@ sub mapped_snapshots ($volume) {
     return map { $_->{volume} =~ /\A\Q$volume\E@(.+)\z/ } mappings();
 }
 
-my sub is_mounted ($device) {
+sub is_mounted ($device) {
     return !sysopen(my $handle, $device, O_RDONLY | O_EXCL) && $!{EBUSY};
 }
 
-my sub has_descriptor ($process, $pattern) {
-    opendir(my $descriptors, "$process/fd") or return 0;
-    return any { (readlink("$process/fd/$_") // '') =~ $pattern } readdir($descriptors);
+# Returns the set of files that processes have open. A partition also stands for its device.
+my sub open_files () {
+    my %files;
+    for my $process (glob('/proc/[0-9]*')) {
+        opendir(my $descriptors, "$process/fd") or next;
+        for my $file (map { readlink("$process/fd/$_") // () } readdir($descriptors)) {
+            $files{$file} = $files{ $file =~ s/p[0-9]+\z//r } = 1;
+        }
+    }
+    return \%files;
 }
 
 # Returns whether a mapped device is mounted or open in a process. QEMU does not open its disks
 # exclusively, so only its file descriptors show that a guest is running.
 sub is_open ($mapping) {
     my $device = realpath($mapping->{device}) // return 0;
-    my $pattern = qr/\A\Q$device\E(?:p[0-9]+)?\z/;
-    return (any { has_descriptor($_, $pattern) } glob('/proc/[0-9]*'))
-        || is_mounted($mapping->{device});
+    return open_files()->{$device} || is_mounted($mapping->{device});
+}
+
+# Returns all mappings by their exports. Each has has_descriptor set if a process has it open.
+sub mappings_with_users () {
+    my ($files, @all) = (open_files(), mappings());
+    $_->{has_descriptor} = $files->{ realpath($_->{device}) // '' } for @all;
+    return map { $_->{volume} => $_ } @all;
 }
 
 # Stopping the unit leaves its device mapped. The unit does not exist in most cases.

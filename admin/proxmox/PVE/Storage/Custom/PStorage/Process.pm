@@ -6,6 +6,7 @@ package PVE::Storage::Custom::PStorage::Process;
 use v5.36;
 
 use Exporter qw(import);
+use Fcntl qw(LOCK_EX LOCK_NB);
 use IO::Select;
 use IPC::Open3 qw(open3);
 use JSON ();
@@ -13,7 +14,9 @@ use POSIX qw(WNOHANG);
 use Symbol qw(gensym);
 use Time::HiRes qw(CLOCK_MONOTONIC clock_gettime sleep);
 
-our @EXPORT = qw(last_error now one_line pstorage run_program undo_on_error wait_until);
+our @EXPORT = qw(
+    in_background last_error now one_line pstorage run_program undo_on_error wait_until
+);
 
 use constant {
     SEARCH_PATH => '/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin',
@@ -45,6 +48,31 @@ sub undo_on_error ($action, $undo) {
     my $error = $@;
     eval { $undo->() };
     die $error;
+}
+
+# The caller's pipes and locks must not stay open. Closing them would leave Perl's handles with
+# descriptor numbers that get reused.
+my sub leave_caller () {
+    POSIX::setsid();
+    $SIG{$_} = 'DEFAULT' for qw(ALRM CHLD HUP INT QUIT TERM);
+    opendir(my $entries, '/proc/self/fd') or die "cannot list descriptors: $!\n";
+    my @descriptors = map { /\A([0-9]+)\z/ } readdir($entries);
+    closedir($entries);
+    my $null = POSIX::open('/dev/null', POSIX::O_RDWR) // die "cannot open /dev/null: $!\n";
+    POSIX::dup2($null, $_) for @descriptors;
+}
+
+# Runs an action in a detached process, unless an earlier one still holds the lock file.
+sub in_background ($lock_path, $action) {
+    my $child = fork() // return;
+    return waitpid($child, 0) if $child;
+    eval {
+        return if fork() // 1;
+        leave_caller();
+        open(my $lock, '>>', $lock_path) or return;
+        $action->() if flock($lock, LOCK_EX | LOCK_NB);
+    };
+    POSIX::_exit(0);
 }
 
 # Reads each pipe to its end, and returns the texts. Returns nothing after the deadline.
