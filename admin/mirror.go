@@ -216,8 +216,12 @@ func (c *Client) requestAndWait(ctx context.Context, what string, s *mirrorpb.St
 }
 
 // DemoteMirror closes a primary's volumes, which must not be in use, and sends the last writes.
+// Hosts that are attached read-only and have a volume open are detached from it.
 func (c *Client) DemoteMirror(ctx context.Context, name string, w MirrorWait) (views.Mirror, error) {
 	s, err := c.findMirror(ctx, name)
+	if err == nil {
+		err = c.explainMirror("demote mirror "+name, mirrorCluster{Client: c}.detachReaders(ctx, s))
+	}
 	if err == nil {
 		err = c.explainMirror("demote mirror "+name, c.MirrorSite().Demote(ctx, s.Mirror.Id))
 	}

@@ -15,6 +15,7 @@ import (
 	"pstorage/blockstore/block"
 	"pstorage/internal/reason"
 	"pstorage/internal/retry"
+	"pstorage/meta/fsm"
 	"pstorage/meta/metapb"
 	"pstorage/meta/mirrorpb"
 	"pstorage/meta/services/jobs/worker"
@@ -180,9 +181,22 @@ func (c mirrorCluster) Open(ctx context.Context, file uint64, ticket []byte, rea
 			return mirroredVolume{volume, client}, nil
 		}
 		if status.Code(err) != codes.FailedPrecondition || time.Since(began) > mirrorOpenTimeout || retry.Sleep(ctx, mirrorOpenPause) != nil {
-			return nil, errors.Join(serverCause(err), client.Close())
+			return nil, errors.Join(c.nameHolder(ctx, file, err), client.Close())
 		}
 	}
+}
+
+// nameHolder is serverCause, but replaces a refusal that states the rest of a lease. Waiting does
+// not help, since the holder has renewed that lease during mirrorOpenTimeout.
+func (c mirrorCluster) nameHolder(ctx context.Context, file uint64, refusal error) error {
+	if !errors.Is(refusal, fsm.ErrInUse) {
+		return serverCause(refusal)
+	}
+	f, err := callMeta(context.WithoutCancel(ctx), c.Client, metapb.MetaClient.Lookup, &metapb.LookupRequest{Id: file})
+	if err != nil || f.Holder == "" {
+		return serverCause(refusal)
+	}
+	return reason.Keep(status.Errorf(codes.FailedPrecondition, "%s is open or mapped on host %s", f.Path[1:], f.HolderHost), refusal)
 }
 
 // serverCause returns the server's own error, which names the volume, if there is one.

@@ -13,8 +13,10 @@ import (
 
 	"pstorage/admin"
 	"pstorage/backup/mirror"
+	"pstorage/blockstore"
 	"pstorage/blockstore/block"
 	"pstorage/blockstore/blocktest"
+	"pstorage/meta"
 	"pstorage/meta/mirrorpb"
 )
 
@@ -144,6 +146,30 @@ func TestAVolumeInUsePreventsADemotion(t *testing.T) {
 	}))
 	if role := east.record(id).Role; role != mirrorpb.Role_PRIMARY {
 		t.Errorf("the role is %v", role)
+	}
+}
+
+func TestOnlyAHostThatCanWritePreventsADemotion(t *testing.T) {
+	t.Parallel()
+	fences := func(c *meta.Config) { c.TakeOver = blockstore.TakeOver(blockstore.Config{}) }
+	east, _ := pair(newSiteOf(t, "east", 1, fences), newSite(t, "west"))
+	id, ctx := east.createMirror("m", mib, "template", "db"), t.Context()
+	_, err := east.admin.Attach(ctx, "template", admin.AttachOptions{ReadOnly: true})
+	east.must(err)
+	client, err := east.admin.BlockClient()
+	east.must(err)
+	defer client.Close()
+	template, err := client.Open(ctx, "/template", blockstore.OpenOptions{Forwards: true})
+	east.must(err)
+	east.must(east.use("db", func(block.Device) {
+		_, err := east.admin.DemoteMirror(ctx, "m", admin.MirrorWait{NoWait: true})
+		if admin.CodeOf(err) != admin.Refused || !strings.Contains(err.Error(), "db is open or mapped on host") || block.IsDead(template) {
+			t.Errorf("demote: %v; the reader was cut off: %v", err, block.IsDead(template))
+		}
+	}))
+	_, err = east.admin.DemoteMirror(ctx, "m", admin.MirrorWait{NoWait: true})
+	if east.must(err); east.record(id).Role != mirrorpb.Role_DEMOTED {
+		t.Errorf("the role is %v", east.record(id).Role)
 	}
 }
 

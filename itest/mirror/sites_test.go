@@ -20,6 +20,7 @@ import (
 	"pstorage/blockstore/block"
 	"pstorage/blockstore/blocktest"
 	"pstorage/itest/harness/effort"
+	"pstorage/meta"
 	"pstorage/meta/fsm"
 	"pstorage/meta/fsm/fsmpb"
 	"pstorage/meta/mirrorpb"
@@ -56,9 +57,9 @@ type site struct {
 
 func newSite(t *testing.T, name string) *site { return newSiteOf(t, name, 1) }
 
-func newSiteOf(t *testing.T, name string, chunkServers int) *site {
+func newSiteOf(t *testing.T, name string, chunkServers int, options ...func(*meta.Config)) *site {
 	effort.Slow(t)
-	servers := admintest.Start(t, chunkServers)
+	servers := admintest.Start(t, chunkServers, options...)
 	s := &site{t: t, name: name, admin: servers.Admin, servers: servers}
 	s.Site = s.admin.MirrorSite()
 	s.real, s.Cluster, s.Dial, s.Patience = s.Cluster, faulty{s.Cluster, s}, s.dial, 0

@@ -32,7 +32,10 @@ func demoteCommand(env *cmdutil.Env) *cobra.Command {
 		Use: "demote NAME", Short: "Close the volumes of a primary and send its last writes",
 		Long: `Start a planned failover, or give way to a site that was promoted by force. The volumes must not be
 in use, and cannot be opened afterwards. Then run "mirror promote" at the other site, or at this one
-to undo the demotion.`,
+to undo the demotion.
+
+A host that is attached read-only does not prevent the demotion. If it has a volume open, it is
+detached from that volume.`,
 		Example: "  pstorage -c east mirror demote shop",
 		Args:    cmdutil.Exactly("NAME"), ValidArgsFunction: completeMirror(env),
 		RunE: env.RunE(func(ctx context.Context, env *cmdutil.Env, args []string) error {
