@@ -141,6 +141,9 @@ type OpenOptions struct {
 	// SetsLength: the user sets the file's length (Volume.SetLength), byte by byte, and the device
 	// reaches up to the capacity. Without it, the device has the file's length, in whole sectors.
 	SetsLength bool
+	// KeepsLength: a file that ends within a sector is extended to the end of that sector only when
+	// the user changes it. Without it, Open does that, unless ReadOnly is set.
+	KeepsLength bool
 	// File is the file's number, in place of its path; 0: the path counts.
 	File uint64
 	// Now has Open fail soon if another client keeps the file open, instead of waiting for it.

@@ -31,7 +31,9 @@ func (v *Volume) setLength(ctx context.Context, size, capacity int64, modified t
 	if _, err := v.c.meta.SetLength(ctx, in); err != nil {
 		return v.named(err)
 	}
-	v.Grow(wholeBlocks(max(size, capacity)))
+	if v.padding.end.Load() == 0 { // otherwise the device is in use, and has its size
+		v.Grow(wholeBlocks(max(size, capacity)))
+	}
 	return nil
 }
 
@@ -98,7 +100,7 @@ func (v *Volume) settleLength(ctx context.Context, f *metapb.FileInfo) error {
 		}
 	}
 	length := whole
-	if v.opt.ReadOnly { // a reader, such as recovery, must not add bytes to the file
+	if v.opt.ReadOnly || v.opt.KeepsLength { // a reader, such as recovery, must not add bytes to the file
 		length = size
 	}
 	if capacity > size || length != size {
@@ -106,7 +108,9 @@ func (v *Volume) settleLength(ctx context.Context, f *metapb.FileInfo) error {
 			return err
 		}
 	}
-	v.size.Store(whole)
+	if v.size.Store(whole); length != whole {
+		v.padding.end.Store(whole)
+	}
 	return nil
 }
 

@@ -39,9 +39,10 @@ type Volume struct {
 	size      atomic.Int64
 	opened    struct{ size, capacity int64 } // on record when it was opened, if the user sets the length
 	length    atomic.Int64                   // of the file, if the user sets it (NoteLength)
-	closed    atomic.Bool                    // takes no more requests
-	shut      atomic.Bool                    // waiting requests fail
-	inflight  atomic.Int64                   // requests that are not completed
+	padding   padding
+	closed    atomic.Bool  // takes no more requests
+	shut      atomic.Bool  // waiting requests fail
+	inflight  atomic.Int64 // requests that are not completed
 	drained   chan struct{}
 	table     chunkTable
 	chunks    atomic.Uint64 // chunks in the table that exist
@@ -176,6 +177,8 @@ func (v *Volume) start(b *batch, r *block.Request) {
 		v.flushPredictor.flush()
 		v.flusher.add(b, r)
 	case changesData(r) && !v.gate.enter(r): // the gate keeps it until the snapshot is taken
+	case v.padding.isChangedBy(r):
+		v.wg.Go(func() { v.runExclusive(r, func(r *block.Request) error { return v.padding.serve(v, r) }) })
 	case r.Op == block.CompareAndWrite && r.Length > 0:
 		v.wg.Go(func() { v.runExclusive(r, v.compareLocked) })
 	case changesData(r) && v.hasPartialBlocks(r):

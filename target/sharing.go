@@ -22,7 +22,7 @@ func (v *Volumes) Share(leader func() string, port uint16, log *slog.Logger) {
 func (v *Volumes) ShareThrough(node *forward.Node) {
 	v.node = node
 	v.open = func(ctx context.Context, path string) (block.Device, error) {
-		return v.node.Open(ctx, path, blockstore.OpenOptions{RoomWait: v.roomWait})
+		return v.node.Open(ctx, path, blockstore.OpenOptions{RoomWait: v.roomWait, KeepsLength: true})
 	}
 }
 

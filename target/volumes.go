@@ -60,7 +60,7 @@ type Volumes struct {
 // use. When the cluster is full, writes wait up to roomWait for space.
 func NewVolumes(client *blockstore.Client, meta metapb.MetaClient, roomWait time.Duration) *Volumes {
 	v := newVolumes(meta, func(ctx context.Context, path string) (block.Device, error) {
-		v, err := client.Open(ctx, path, blockstore.OpenOptions{RoomWait: roomWait})
+		v, err := client.Open(ctx, path, blockstore.OpenOptions{RoomWait: roomWait, KeepsLength: true})
 		if err != nil {
 			return nil, err
 		}
