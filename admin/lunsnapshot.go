@@ -59,7 +59,7 @@ func (c *Client) ListLUNSnapshots(ctx context.Context, s LUNs) ([]views.Snapshot
 		if err != nil {
 			return nil, err
 		}
-		all = append(all, list...)
+		all = append(all, slices.DeleteFunc(list, func(s views.Snapshot) bool { return s.Kept })...)
 	}
 	return s.label(all), nil
 }

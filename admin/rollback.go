@@ -40,20 +40,29 @@ func (p *RollbackPlan) Question() string {
 		what = fmt.Sprintf("LUN %d of %s to snapshot %s", *s.LUN, s.Target, s.UUID)
 	}
 	effect := "All changes since its most recent snapshot will be lost. "
-	if p.Volume.TrashSeconds > 0 {
+	if s.Kept && p.Volume.ID == 0 {
+		effect = "This restores the deleted file. "
+	} else if s.Kept && p.Volume.TrashSeconds == 0 {
+		effect = "The snapshot is of an earlier file of that name. The contents of the present file will be lost. "
+	} else if p.Volume.TrashSeconds > 0 {
 		effect = "Its present state stays in the trash for up to " + p.Volume.Trash + ". "
 	}
 	return strings.TrimSpace("Roll back "+what+"? "+effect+p.Warning()) + claimsSentence(p.Claims)
 }
 
-// PlanRollback plans the rollback of a snapshot's volume.
+// PlanRollback plans the rollback of a snapshot's volume. If that has lost its name in a mount or a
+// ploop disk, the rollback restores it in place of the file that has the name now, if any.
 func (c *Client) PlanRollback(ctx context.Context, snapshot string) (*RollbackPlan, error) {
-	s, err := c.Snapshot(ctx, snapshot)
+	found, err := c.findSnapshot(ctx, snapshot)
 	if err != nil {
 		return nil, err
 	}
+	s, kept := views.NewSnapshot(found), found.GetKeptFile()
+	if kept != nil {
+		s.Volume = kept.Path[1:]
+	}
 	file, err := c.lookup(ctx, "/"+s.Volume)
-	if err != nil {
+	if err != nil && (kept == nil || status.Code(err) != codes.NotFound) {
 		return nil, c.Explain("roll back "+s.Volume, err)
 	}
 	claims, err := findClaims(ctx, c, volumeClaims(s.Volume), false)

@@ -147,13 +147,14 @@ func callUntilReady[R, T any](ctx context.Context, c *Client, method rpc[metapb.
 	}
 }
 
-// ListSnapshots lists the snapshots of a volume, the oldest first.
+// ListSnapshots lists the snapshots of a volume, the oldest first. They follow those of earlier
+// files of that name, which have lost it in a mount or a ploop disk.
 func (c *Client) ListSnapshots(ctx context.Context, volume string) ([]views.Snapshot, error) {
 	path, err := volumePath(volume)
 	if err != nil {
 		return nil, err
 	}
-	reply, err := callMeta(ctx, c, metapb.MetaClient.ListSnapshots, &metapb.ListSnapshotsRequest{Path: path})
+	reply, err := callMeta(ctx, c, metapb.MetaClient.ListSnapshots, &metapb.ListSnapshotsRequest{Path: path, Kept: true})
 	return views.NewSnapshots(reply.GetSnapshots()), c.explainSnapshot("list snapshots", err)
 }
 
@@ -175,7 +176,7 @@ func (c *Client) findSnapshot(ctx context.Context, name string) (*metapb.Snapsho
 }
 
 func describeSnapshot(ctx context.Context, c *Client, name string) (_ *metapb.OpenSnapshotReply, err error) {
-	request := &metapb.OpenSnapshotRequest{ReadsParent: true, KnowsMasks: true}
+	request := &metapb.OpenSnapshotRequest{ReadsParent: true, KnowsMasks: true, Kept: true}
 	if id, ok := fsm.ParseSnapshotID(name); ok {
 		request.Id = id
 	} else if request.Path, request.Name, err = splitSnapshotName(name); err != nil {

@@ -34,7 +34,7 @@ func (m mountSnapshots) In(ctx context.Context, folder files.ID, volume string) 
 	if err != nil {
 		return nil, err
 	}
-	request := &metapb.ListSnapshotsRequest{All: volume == ""}
+	request := &metapb.ListSnapshotsRequest{All: volume == "", Kept: true}
 	if volume != "" {
 		request.Path = path.Join(in, volume)
 	}
@@ -43,15 +43,34 @@ func (m mountSnapshots) In(ctx context.Context, folder files.ID, volume string) 
 		return nil, err
 	}
 	var all []fuse.Snapshot
-	for _, s := range reply.Snapshots {
-		if path.Dir(s.Path) == in && len(s.Id) == 16 && !s.Deleting {
-			id := uuid.UUID(s.Id)
-			all = append(all, fuse.Snapshot{ID: id, Name: path.Base(s.Path) + "@" + cmp.Or(s.Name, id.String()),
-				Size: int64(s.Size), Created: time.Unix(s.CreatedUnix, 0)})
+	taken := map[string]bool{}
+	for _, s := range slices.SortedFunc(slices.Values(reply.Snapshots), byClaimToName) {
+		if path.Dir(s.Path) != in || len(s.Id) != 16 || s.Deleting {
+			continue
 		}
+		shown, file := fuse.Snapshot{ID: uuid.UUID(s.Id), Volume: path.Base(s.Path), Size: int64(s.Size), Created: time.Unix(s.CreatedUnix, 0)}, s.Path
+		if kept := s.KeptFile; kept != nil {
+			shown.Deleted, file = &files.Info{Mode: kept.Mode, UID: kept.Uid, GID: kept.Gid}, kept.Path
+		}
+		if shown.Name = path.Base(file) + "@" + s.Name; s.Name == "" || taken[shown.Name] {
+			shown.Name = path.Base(file) + "@" + uuid.UUID(s.Id).String()
+		}
+		all, taken[shown.Name] = append(all, shown), true
 	}
 	slices.SortFunc(all, func(a, b fuse.Snapshot) int { return strings.Compare(a.Name, b.Name) })
 	return all, nil
+}
+
+// byClaimToName orders snapshots that may have the same name: that of the present file comes first,
+// and then those of deleted files, the newest first.
+func byClaimToName(a, b *metapb.Snapshot) int {
+	switch {
+	case a.VolumeDeleted == b.VolumeDeleted:
+		return cmp.Or(cmp.Compare(b.CreatedUnix, a.CreatedUnix), cmp.Compare(b.File, a.File))
+	case a.VolumeDeleted:
+		return 1
+	}
+	return -1
 }
 
 // Open implements fuse.Snapshots.
@@ -60,8 +79,7 @@ func (m mountSnapshots) Open(ctx context.Context, folder files.ID, s fuse.Snapsh
 	if err != nil {
 		return nil, err
 	}
-	volume := s.Name[:strings.LastIndexByte(s.Name, '@')]
-	device, _, err := m.volumes.Open(ctx, strings.TrimPrefix(path.Join(in, volume), "/")+"@"+uuid.UUID(s.ID).String())
+	device, _, err := m.volumes.Open(ctx, strings.TrimPrefix(path.Join(in, s.Volume), "/")+"@"+uuid.UUID(s.ID).String())
 	return device, err
 }
 

@@ -214,6 +214,15 @@ func (c *Client) Create(ctx context.Context, folder ID, name string, n New) (Inf
 
 // Remove implements Namespace.
 func (c *Client) Remove(ctx context.Context, folder ID, name string, kind Kind) error {
+	return c.remove(ctx, folder, name, kind, false)
+}
+
+// Retire implements SnapshotKeeper.
+func (c *Client) Retire(ctx context.Context, directory ID, name string) error {
+	return c.remove(ctx, directory, name, Regular, true)
+}
+
+func (c *Client) remove(ctx context.Context, folder ID, name string, kind Kind, keepSnapshots bool) error {
 	if err := checkText(syscall.ENOENT, name); err != nil {
 		return err
 	}
@@ -225,7 +234,8 @@ func (c *Client) Remove(ctx context.Context, folder ID, name string, kind Kind) 
 	if err != nil {
 		return err
 	}
-	_, err = c.cfg.Meta.RemoveName(ctx, &metapb.RemoveNameRequest{Folder: uint64(folder), Name: name, Directory: kind == Folder, Client: c.me, Id: i.Id})
+	_, err = c.cfg.Meta.RemoveName(ctx, &metapb.RemoveNameRequest{Folder: uint64(folder), Name: name, Directory: kind == Folder, Client: c.me, Id: i.Id,
+		KeepSnapshots: keepSnapshots})
 	gone(err == nil)
 	return err
 }
@@ -251,6 +261,15 @@ func (c *Client) keepOpen(ctx context.Context, i *metapb.Inode) (gone func(bool)
 
 // Rename implements Namespace.
 func (c *Client) Rename(ctx context.Context, directory ID, name string, newDirectory ID, newName string, mode RenameMode) error {
+	return c.rename(ctx, directory, name, newDirectory, newName, mode, false)
+}
+
+// Supersede implements SnapshotKeeper.
+func (c *Client) Supersede(ctx context.Context, directory ID, name string, newDirectory ID, newName string) error {
+	return c.rename(ctx, directory, name, newDirectory, newName, Replace, true)
+}
+
+func (c *Client) rename(ctx context.Context, directory ID, name string, newDirectory ID, newName string, mode RenameMode, keepSnapshots bool) error {
 	if err := cmp.Or(checkText(syscall.ENOENT, name), checkText(syscall.EILSEQ, newName)); err != nil {
 		return err
 	}
@@ -259,7 +278,7 @@ func (c *Client) Rename(ctx context.Context, directory ID, name string, newDirec
 		return err
 	}
 	in := &metapb.RenameRequest{Folder: uint64(directory), Name: name, NewFolder: uint64(newDirectory), NewName: newName,
-		How: metapb.RenameRequest_How(mode), Client: c.me, Id: i.Id}
+		How: metapb.RenameRequest_How(mode), Client: c.me, Id: i.Id, KeepSnapshots: keepSnapshots}
 	if mode != Replace {
 		_, err = c.cfg.Meta.Rename(ctx, in)
 		return err
@@ -359,6 +378,7 @@ func (c *Client) Space(ctx context.Context) (Space, error) {
 }
 
 var (
-	_ Namespace = (*Client)(nil)
-	_ Locator   = (*Client)(nil)
+	_ Namespace      = (*Client)(nil)
+	_ Locator        = (*Client)(nil)
+	_ SnapshotKeeper = (*Client)(nil)
 )

@@ -119,6 +119,7 @@ type Namespace interface {
 	// Remove removes a name: of an empty folder if kind is Folder, else of anything but a folder. A
 	// file that is open here can be used until its last File is closed. A file that another client
 	// has open stays (EBUSY), unless it is small and open for reading: its readers keep the content.
+	// The snapshots of a file outlive it, or go to the trash with it.
 	Remove(ctx context.Context, folder ID, name string, kind Kind) error
 	// Rename replaces a file as Remove would, but not one that has snapshots: EBUSY.
 	Rename(ctx context.Context, folder ID, name string, newFolder ID, newName string, mode RenameMode) error
@@ -141,6 +142,16 @@ type ReadOpener interface {
 	// OpenForReading is Open for a caller who will not change the file. When the last File that was
 	// open for writing is closed, those that are left give the lease to a client that asks for it.
 	OpenForReading(ctx context.Context, id ID) (File, error)
+}
+
+// SnapshotKeeper is a Namespace for a caller whose files are parts of one object, such as a ploop
+// disk. A snapshot of that object has to stay complete, and must not keep it from changing.
+type SnapshotKeeper interface {
+	// Retire removes a regular file. Its snapshots stay available under its name, even if it goes to
+	// the trash. They may be protected or have clones.
+	Retire(ctx context.Context, directory ID, name string) error
+	// Supersede renames a file, and retires the one that has the new name in the same step.
+	Supersede(ctx context.Context, directory ID, name string, newDirectory ID, newName string) error
 }
 
 // Location is where a file, a directory or a symbolic link is now.

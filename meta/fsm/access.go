@@ -19,7 +19,7 @@ func (v *View) CheckRestricted(c *fsmpb.Command) error { return v.checkRestricte
 
 func (tx *txn) checkRestricted(c *fsmpb.Command) error {
 	if r := c.GetRemoveName(); r != nil {
-		return tx.checkEntry(r.Folder, r.Name, tx.clientMayRemove)
+		return tx.clientMayRemove(r.Folder, r.Name, r)
 	}
 	r := c.GetRename()
 	if err := tx.checkEntry(r.GetFolder(), r.GetName(), tx.clientMayMove); err != nil {
@@ -29,7 +29,7 @@ func (tx *txn) checkRestricted(c *fsmpb.Command) error {
 	case r.GetHow() == renameExchange:
 		return tx.checkEntry(r.NewFolder, r.NewName, tx.clientMayMove)
 	case r.GetReplaced() != nil:
-		return tx.checkEntry(r.NewFolder, r.NewName, tx.clientMayRemove)
+		return tx.clientMayRemove(r.NewFolder, r.NewName, r.Replaced)
 	}
 	return nil
 }
@@ -42,14 +42,16 @@ func (tx *txn) checkEntry(folder uint64, name string, check func(uint64, *fsmpb.
 	return nil
 }
 
-func (tx *txn) clientMayRemove(id uint64, n *fsmpb.Node) error {
-	if n.Quota != nil {
-		return fmt.Errorf("removing %s would remove its quota: %w", tx.pathOf(id), ErrRestricted)
-	}
-	if tx.hasUserSnapshots(id) {
-		return fmt.Errorf("removing %s would delete its snapshots: %w", tx.pathOf(id), ErrRestricted)
-	}
-	return nil
+func (tx *txn) clientMayRemove(folder uint64, name string, c *fsmpb.RemoveName) error {
+	return tx.checkEntry(folder, name, func(id uint64, n *fsmpb.Node) error {
+		if n.Quota != nil {
+			return fmt.Errorf("removing %s would remove its quota: %w", tx.pathOf(id), ErrRestricted)
+		}
+		if !c.KeepSnapshots && tx.hasUserSnapshots(id) {
+			return fmt.Errorf("removing %s would delete its snapshots: %w", tx.pathOf(id), ErrRestricted)
+		}
+		return nil
+	})
 }
 
 // HasSnapshots reports whether a volume has snapshots that are not being deleted.

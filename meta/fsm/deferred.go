@@ -63,6 +63,9 @@ func (tx *txn) removeDeferred(id uint64, n *fsmpb.Node, c *fsmpb.RemoveNode) (*F
 	if tx.level() >= tenantLevel { // a tenant's clone of a kept snapshot gets the volume's I/O limits
 		servingGroup.copy(t.Own, n.Own)
 	}
+	if n.KeepsName {
+		t.KeepsName, t.Posix = true, n.Posix
+	}
 	tx.putNode(tombstone, t)
 	formerInitiatorTable{tx}.add(id, n)
 	tx.unlink(n)

@@ -222,10 +222,14 @@ func (tx *txn) removable(id uint64, n *fsmpb.Node, c *fsmpb.RemoveName) error {
 	case n.Epoch != c.Epoch:
 		return ErrConflict
 	}
-	if err := tx.unprotected(id); err != nil {
+	keeps := c.KeepSnapshots && tx.hasUserSnapshots(id)
+	if err := tx.checkUnmirrored(id, n, "deleted"); err != nil {
 		return err
 	}
-	if err := tx.uncloned(id); err != nil && !tx.isDeletableOnClose(id, n, c.Client) {
+	if err := tx.unprotected(id); err != nil && !keeps {
+		return err
+	}
+	if err := tx.uncloned(id); err != nil && !keeps && !tx.isDeletableOnClose(id, n, c.Client) {
 		return err
 	}
 	if _, folder, err := tx.find(removedFolder); err == nil && !folder.Directory {
@@ -243,7 +247,7 @@ func (tx *txn) isEmpty(folder uint64) bool {
 // unname takes a removable node's name from it. The node is deleted, unless the client that removes
 // it has it open.
 func (tx *txn) unname(id uint64, n *fsmpb.Node, c *fsmpb.RemoveName) {
-	t := tx.trashRecord(id, n)
+	t := KeptSnapshots{tx}.trashRecord(id, n, c)
 	if n.Holder == nil || len(c.Client) == 0 || !bytes.Equal(n.Holder.Id, c.Client) {
 		tx.discardUnnamed(id, n, t, c.Now/1e9)
 		return
@@ -267,7 +271,7 @@ func (tx *txn) unname(id uint64, n *fsmpb.Node, c *fsmpb.RemoveName) {
 // closeRemoved deletes a file without a name when its holder has closed it. A snapshot that was
 // taken meanwhile, and is protected or has clones, keeps it.
 func (tx *txn) closeRemoved(id uint64, n *fsmpb.Node) {
-	if n.Removed && tx.unprotected(id) == nil && tx.uncloned(id) == nil {
+	if n.Removed && (n.KeepsName || tx.unprotected(id) == nil && tx.uncloned(id) == nil) {
 		tx.discardUnnamed(id, n, tx.trashRecord(id, n), PosixOf(n).Changed/1e9)
 	}
 }

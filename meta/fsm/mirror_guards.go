@@ -119,6 +119,9 @@ func (tx *txn) checkMirrorSwitch(c *fsmpb.SwitchSnapshot) error {
 
 // switchUnmirrored is switchTo for a user's request.
 func (tx *txn) switchUnmirrored(c *fsmpb.SwitchSnapshot) (*File, error) {
+	if c.Restored != 0 {
+		return KeptSnapshots{tx}.restore(c)
+	}
 	if err := tx.checkMirrorSwitch(c); err != nil {
 		return nil, err
 	}

@@ -103,7 +103,7 @@ func (tx *txn) checkRename(r *renaming) error {
 		if err := tx.removable(r.old, r.oldNode, r.Replaced); err != nil {
 			return err
 		}
-		if err := tx.replaceable(r.old); err != nil && tx.level() >= keepSnapshotsLevel {
+		if err := tx.replaceable(r.old); err != nil && tx.level() >= keepSnapshotsLevel && !r.Replaced.KeepSnapshots {
 			return err
 		}
 	}

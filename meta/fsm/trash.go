@@ -81,8 +81,12 @@ func (tx *txn) trashRecord(id uint64, n *fsmpb.Node) *fsmpb.Trash {
 	if seconds == 0 && (n.Directory || !tx.hasTrashedClones(id)) {
 		return nil
 	}
+	return newTrashRecord(tx, id, n, seconds)
+}
+
+func newTrashRecord(tx *txn, id uint64, n *fsmpb.Node, seconds uint32) *fsmpb.Trash {
 	t := &fsmpb.Trash{Seconds: seconds, Name: n.Name, Own: n.Own, Exports: tx.restrictions(tx.pathOf(id))}
-	if tx.command.GetRename() != nil {
+	if tx.command.GetRename() != nil || tx.command.GetSwitchSnapshot().GetRestored() != 0 {
 		t.Reason = fsmpb.Trash_REPLACED
 	}
 	if l := tx.lunOn(id, n); l != nil {
@@ -248,7 +252,9 @@ func (tx *txn) purge(id uint64, n *fsmpb.Node) {
 	tx.giveUpPending(id)
 	keep := n.Trash.KeepSnapshots && tx.outlivesTrash(id, n)
 	beingRead := slices.ContainsFunc(tx.volumeSnapshots(id), tx.isBeingRead)
-	if !keep && (beingRead || !tx.hasClones(id)) {
+	if keep && n.KeepsName {
+		tx.deleteExcept(id, n, deleted, KeptSnapshots{tx}.outlivesFile)
+	} else if !keep && (beingRead || !tx.hasClones(id)) {
 		tx.deleteUnnamed(id, n, deleted)
 	} else if _, err := tx.removeDeferred(id, n, &fsmpb.RemoveNode{Deferred: deleted, KeepSnapshots: keep}); err != nil {
 		tx.fail(err)

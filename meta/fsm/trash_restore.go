@@ -186,6 +186,7 @@ func (tx *txn) restoreDirectories(r *restoration) {
 
 func (tx *txn) restoreNode(r *restoration) {
 	n, t, before := r.n, r.n.Trash, tx.policy(r.file, r.n)
+	n.KeepsName = false
 	n.Parent, n.Name, n.Trash, n.Own, n.Schedule, n.Attachments = r.directory, path.Base(r.path), nil, t.Own, t.Schedule, t.Attachments
 	if r.uuidTaken {
 		n.Creation, n.Backups = nil, nil

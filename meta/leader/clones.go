@@ -54,7 +54,7 @@ func snapshotToClone(v *fsm.View, in *metapb.CloneRequest) (*fsmpb.Snapshot, err
 	if id, ok := fsm.ParseSnapshotID(in.Snapshot); ok && in.Path == "" {
 		return v.CloneSource(id)
 	}
-	return snapshotAt(v, in.Path, in.Snapshot)
+	return snapshotOrKept(v, in.Path, in.Snapshot)
 }
 
 // Flatten orders the holder of a clone to copy what the clone still reads from its parent, or, with

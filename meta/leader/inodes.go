@@ -183,7 +183,7 @@ func (l *Leader) RemoveName(ctx context.Context, in *metapb.RemoveNameRequest) (
 	if err != nil {
 		return nil, posixStatus(err)
 	}
-	c.Directory = in.Directory
+	c.Directory, c.KeepSnapshots = in.Directory, keepsSnapshots(l, in.KeepSnapshots)
 	_, err = l.proposeAsCaller(ctx, &fsmpb.Command{Command: &fsmpb.Command_RemoveName{RemoveName: c}})
 	end(err == nil)
 	return &metapb.RemoveNameReply{}, posixStatus(err)
@@ -270,7 +270,8 @@ func (l *Leader) Rename(ctx context.Context, in *metapb.RenameRequest) (*metapb.
 		if unexpected := f != nil && in.Replaces != nil && *in.Replaces != old.ID; unexpected { // the caller may have it open
 			return nil, status.Errorf(codes.Aborted, "%s was replaced concurrently", old.Path)
 		}
-		if err := l.View(func(v *fsm.View) error { return v.CheckReplaceable(old.ID) }); err != nil {
+		keeps := keepsSnapshots(l, in.KeepSnapshots)
+		if err := l.View(func(v *fsm.View) error { return v.CheckReplaceable(old.ID) }); err != nil && !keeps {
 			return nil, posixStatus(err)
 		}
 		replaced, end, err := l.unnaming(ctx, old, in.Client)
@@ -280,7 +281,7 @@ func (l *Leader) Rename(ctx context.Context, in *metapb.RenameRequest) (*metapb.
 		if err != nil {
 			return nil, posixStatus(err)
 		}
-		c.Replaced = replaced
+		c.Replaced, replaced.KeepSnapshots = replaced, keeps
 		defer func() { end(false) }()
 	}
 	_, err = l.proposeAsCaller(ctx, &fsmpb.Command{Command: &fsmpb.Command_Rename{Rename: c}})

@@ -64,11 +64,15 @@ func snapshotOut(v *fsm.View, s *fsmpb.Snapshot, path string, current []byte) *m
 	if len(origin) == 0 {
 		origin = s.Contents // clients up to 0.4 must identify the snapshot in exports by the same ID
 	}
-	return &metapb.Snapshot{Id: s.Id, File: s.File, Path: path, Layer: s.Layer, Parent: s.Parent, Name: s.Name, Description: s.Description,
+	out := &metapb.Snapshot{Id: s.Id, File: s.File, Path: path, Layer: s.Layer, Parent: s.Parent, Name: s.Name, Description: s.Description,
 		DataGeneration: s.DataGeneration, Contents: s.Contents, OriginUuid: s.OriginUuid,
 		Protected: s.Protected, CreatedUnix: s.Created, Size: s.Size, Deleting: s.Deleting, Origin: origin,
 		Scheduled: s.Scheduled, Current: bytes.Equal(s.Id, current), Clones: v.Clones(s), Labels: s.Labels, Revision: fsm.SnapshotRevision(s),
 		VolumeDeleted: strings.HasSuffix(path, fsm.DeletedSuffix) && fsm.IsDeleted(v.Node(v.VolumeOf(s.File)))}
+	if out.VolumeDeleted {
+		out.KeptFile = keptFileOut(v, s)
+	}
+	return out
 }
 
 // snapshotsOut describes the snapshots of one volume, oldest first.
@@ -153,11 +157,19 @@ func (l *Leader) ListSnapshots(_ context.Context, in *metapb.ListSnapshotsReques
 		case in.All:
 			return listAll(v, out)
 		}
+		if in.Kept {
+			for _, s := range fsm.KeptSnapshotsOf(v).At(in.Path) {
+				out.Snapshots = append(out.Snapshots, snapshotOut(v, s, v.Path(s.File), nil))
+			}
+		}
 		f, err := v.Lookup(in.Path)
+		if errors.Is(err, fsm.ErrNotFound) && len(out.Snapshots) > 0 {
+			return nil
+		}
 		if err != nil {
 			return err
 		}
-		if out.Snapshots = snapshotsOut(v, f); in.Hidden {
+		if out.Snapshots = append(out.Snapshots, snapshotsOut(v, f)...); in.Hidden {
 			for _, s := range v.HiddenSnapshots(f.ID) {
 				out.Snapshots = append(out.Snapshots, snapshotOut(v, s, f.Path, nil))
 			}
@@ -263,6 +275,8 @@ func findSnapshot(v *fsm.View, in *metapb.OpenSnapshotRequest) (*fsmpb.Snapshot,
 		return v.ParentOf(in.Child, in.Id)
 	case len(in.Id) > 0:
 		return v.Snapshot(in.Id)
+	case in.Kept:
+		return snapshotOrKept(v, in.Path, in.Name)
 	}
 	return snapshotAt(v, in.Path, in.Name)
 }

@@ -16,6 +16,9 @@ import (
 // client that lost the answer may ask again: a switch that is done already is not repeated.
 func (l *Leader) SwitchSnapshot(ctx context.Context, in *metapb.SwitchSnapshotRequest) (*metapb.FileInfo, error) {
 	f, done, err := l.switchable(in)
+	if err == nil && fsm.IsDeleted(f.Node) {
+		return restoreKept(ctx, l, in.Id, in.File)
+	}
 	if err == nil && !done && l.recall(ctx, f) {
 		f, done, err = l.switchable(in)
 	}
@@ -56,7 +59,7 @@ func switchStatus(err error, f *fsm.File) error {
 }
 
 // switchable returns the file under the name of the snapshot's volume, and whether it was switched
-// to that snapshot already.
+// to that snapshot already. For a kept snapshot, it returns the deleted file.
 func (l *Leader) switchable(in *metapb.SwitchSnapshotRequest) (f *fsm.File, done bool, err error) {
 	err = l.View(func(v *fsm.View) error {
 		s, err := v.Snapshot(in.Id)
@@ -64,6 +67,9 @@ func (l *Leader) switchable(in *metapb.SwitchSnapshotRequest) (f *fsm.File, done
 			return err
 		}
 		if f, err = v.File(v.VolumeOf(s.File)); err == nil && fsm.IsDeleted(f.Node) {
+			if f.Node.KeepsName {
+				return nil
+			}
 			err = fmt.Errorf("the volume of snapshot %s was deleted, so the snapshot can only be cloned or read: %w", fsm.SnapshotLabel(s), fsm.ErrInvalid)
 		}
 		if err != nil || in.File == 0 || in.File == f.ID {

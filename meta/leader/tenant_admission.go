@@ -146,7 +146,9 @@ func demandOfProtect(v *fsm.View, in *metapb.ProtectSnapshotRequest) (d tenantDe
 
 func demandOfRollback(v *fsm.View, in *metapb.SwitchSnapshotRequest) (d tenantDemand, err error) {
 	if s, f := snapshotAndVolume(v, in.Id); f != nil {
-		err = v.CheckTenantRollback(f.Path)
+		if err = v.CheckTenantRollback(f.Path); f.Node.KeepsName {
+			err = fsm.ForbidTenant("cannot roll back %s, because it was deleted; clone the snapshot instead", f.Path[1:])
+		}
 		d.cost = v.CostOfChange(f, s.Size, f.Node.Schedule, in.Id)
 		d.discards = f
 	}

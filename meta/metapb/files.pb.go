@@ -871,6 +871,7 @@ type RemoveNameRequest struct {
 	Directory     bool                   `protobuf:"varint,3,opt,name=directory,proto3" json:"directory,omitempty"`
 	Client        *Client                `protobuf:"bytes,4,opt,name=client,proto3" json:"client,omitempty"`
 	Id            uint64                 `protobuf:"varint,5,opt,name=id,proto3" json:"id,omitempty"`
+	KeepSnapshots bool                   `protobuf:"varint,870,opt,name=keep_snapshots,json=keepSnapshots,proto3" json:"keep_snapshots,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -940,6 +941,13 @@ func (x *RemoveNameRequest) GetId() uint64 {
 	return 0
 }
 
+func (x *RemoveNameRequest) GetKeepSnapshots() bool {
+	if x != nil {
+		return x.KeepSnapshots
+	}
+	return false
+}
+
 type RemoveNameReply struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	unknownFields protoimpl.UnknownFields
@@ -983,9 +991,10 @@ type RenameRequest struct {
 	NewFolder     uint64                 `protobuf:"varint,3,opt,name=new_folder,json=newFolder,proto3" json:"new_folder,omitempty"`
 	NewName       string                 `protobuf:"bytes,4,opt,name=new_name,json=newName,proto3" json:"new_name,omitempty"`
 	How           RenameRequest_How      `protobuf:"varint,5,opt,name=how,proto3,enum=pstorage.meta.v1.RenameRequest_How" json:"how,omitempty"`
-	Client        *Client                `protobuf:"bytes,6,opt,name=client,proto3" json:"client,omitempty"`            // as in RemoveNameRequest, for the file that is replaced
-	Id            uint64                 `protobuf:"varint,7,opt,name=id,proto3" json:"id,omitempty"`                   // of what must still have the old name; 0: any
-	Replaces      *uint64                `protobuf:"varint,8,opt,name=replaces,proto3,oneof" json:"replaces,omitempty"` // what the caller has found under the new name, or 0; ABORTED if another file has that now
+	Client        *Client                `protobuf:"bytes,6,opt,name=client,proto3" json:"client,omitempty"`                                       // as in RemoveNameRequest, for the file that is replaced
+	Id            uint64                 `protobuf:"varint,7,opt,name=id,proto3" json:"id,omitempty"`                                              // of what must still have the old name; 0: any
+	Replaces      *uint64                `protobuf:"varint,8,opt,name=replaces,proto3,oneof" json:"replaces,omitempty"`                            // what the caller has found under the new name, or 0; ABORTED if another file has that now
+	KeepSnapshots bool                   `protobuf:"varint,870,opt,name=keep_snapshots,json=keepSnapshots,proto3" json:"keep_snapshots,omitempty"` // as in RemoveNameRequest, for the file that is replaced
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1074,6 +1083,13 @@ func (x *RenameRequest) GetReplaces() uint64 {
 		return *x.Replaces
 	}
 	return 0
+}
+
+func (x *RenameRequest) GetKeepSnapshots() bool {
+	if x != nil {
+		return x.KeepSnapshots
+	}
+	return false
 }
 
 type RenameReply struct {
@@ -1621,14 +1637,15 @@ const file_meta_metapb_files_proto_rawDesc = "" +
 	"\x04_uidB\x06\n" +
 	"\x04_gidB\v\n" +
 	"\t_accessedB\v\n" +
-	"\t_modified\"\x9f\x01\n" +
+	"\t_modified\"\xc7\x01\n" +
 	"\x11RemoveNameRequest\x12\x16\n" +
 	"\x06folder\x18\x01 \x01(\x04R\x06folder\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12\x1c\n" +
 	"\tdirectory\x18\x03 \x01(\bR\tdirectory\x120\n" +
 	"\x06client\x18\x04 \x01(\v2\x18.pstorage.meta.v1.ClientR\x06client\x12\x0e\n" +
-	"\x02id\x18\x05 \x01(\x04R\x02id\"\x11\n" +
-	"\x0fRemoveNameReply\"\xc8\x02\n" +
+	"\x02id\x18\x05 \x01(\x04R\x02id\x12&\n" +
+	"\x0ekeep_snapshots\x18\xe6\x06 \x01(\bR\rkeepSnapshots\"\x11\n" +
+	"\x0fRemoveNameReply\"\xf0\x02\n" +
 	"\rRenameRequest\x12\x16\n" +
 	"\x06folder\x18\x01 \x01(\x04R\x06folder\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12\x1d\n" +
@@ -1638,7 +1655,8 @@ const file_meta_metapb_files_proto_rawDesc = "" +
 	"\x03how\x18\x05 \x01(\x0e2#.pstorage.meta.v1.RenameRequest.HowR\x03how\x120\n" +
 	"\x06client\x18\x06 \x01(\v2\x18.pstorage.meta.v1.ClientR\x06client\x12\x0e\n" +
 	"\x02id\x18\a \x01(\x04R\x02id\x12\x1f\n" +
-	"\breplaces\x18\b \x01(\x04H\x00R\breplaces\x88\x01\x01\"*\n" +
+	"\breplaces\x18\b \x01(\x04H\x00R\breplaces\x88\x01\x01\x12&\n" +
+	"\x0ekeep_snapshots\x18\xe6\x06 \x01(\bR\rkeepSnapshots\"*\n" +
 	"\x03How\x12\v\n" +
 	"\aREPLACE\x10\x00\x12\b\n" +
 	"\x04KEEP\x10\x01\x12\f\n" +

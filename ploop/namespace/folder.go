@@ -112,6 +112,9 @@ func (f *Folder) Rename(from, to string) error {
 	if err != nil {
 		return named(to, err)
 	}
+	if keeper, ok := f.disks.names.(files.SnapshotKeeper); ok {
+		return named(from, keeper.Supersede(f.ctx, in, base, out, target))
+	}
 	return named(from, f.disks.names.Rename(f.ctx, in, base, out, target, files.Replace))
 }
 
@@ -120,6 +123,9 @@ func (f *Folder) Remove(name string) error {
 	in, base, err := f.parent(name)
 	if err != nil {
 		return named(name, err)
+	}
+	if keeper, ok := f.disks.names.(files.SnapshotKeeper); ok {
+		return named(name, keeper.Retire(f.ctx, in, base))
 	}
 	return named(name, f.disks.names.Remove(f.ctx, in, base, files.Regular))
 }

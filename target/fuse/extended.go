@@ -33,8 +33,11 @@ const (
 type Snapshot struct {
 	ID      [16]byte
 	Name    string // VOLUME@SNAPSHOT, without the folder
+	Volume  string // the name of its volume in the cluster, without the folder
 	Size    int64  // bytes
 	Created time.Time
+	// Deleted has the owner and permissions of the snapshot's file, if that has lost its name.
+	Deleted *files.Info
 }
 
 // Snapshots has the cluster's snapshots.
@@ -163,6 +166,9 @@ func (x *extended) Stat(ctx context.Context, id files.ID) (files.Info, error) {
 // statSnapshot describes a snapshot with the current permissions of its volume. If the volume has
 // another number by now, the last known ones hold until the name is looked up again.
 func (x *extended) statSnapshot(ctx context.Context, id files.ID, s shownSnapshot) (files.Info, error) {
+	if s.Deleted != nil {
+		return s.info(id), nil
+	}
 	volume, err := x.Namespace.Stat(ctx, s.volume.ID)
 	if err == nil {
 		s.volume = volume
@@ -221,7 +227,9 @@ func (x *extended) snapshotEntries(ctx context.Context, folder files.ID, volume 
 	for _, s := range snapshots {
 		name := volumeName(s.Name)
 		info, known := volumes[name]
-		if !known { // the snapshots of a volume that has just lost its name get mode 0
+		if s.Deleted != nil { // the present file of that name may have another owner
+			info = *s.Deleted
+		} else if !known { // the snapshots of a volume that has just lost its name get mode 0
 			if info, err = x.Namespace.Lookup(ctx, folder&^snapshotsFolder, name); err != nil && files.Errno(err) != syscall.ENOENT {
 				return nil, err
 			}

@@ -6120,6 +6120,7 @@ type SwitchSnapshot struct {
 	Id            []byte                 `protobuf:"bytes,1,opt,name=id,proto3" json:"id,omitempty"`
 	Epoch         uint64                 `protobuf:"varint,2,opt,name=epoch,proto3" json:"epoch,omitempty"`
 	File          uint64                 `protobuf:"varint,3,opt,name=file,proto3" json:"file,omitempty"`
+	Restored      int64                  `protobuf:"varint,870,opt,name=restored,proto3" json:"restored,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -6171,6 +6172,13 @@ func (x *SwitchSnapshot) GetEpoch() uint64 {
 func (x *SwitchSnapshot) GetFile() uint64 {
 	if x != nil {
 		return x.File
+	}
+	return 0
+}
+
+func (x *SwitchSnapshot) GetRestored() int64 {
+	if x != nil {
+		return x.Restored
 	}
 	return 0
 }
@@ -8915,6 +8923,7 @@ type RemoveName struct {
 	Epoch         uint64                 `protobuf:"varint,5,opt,name=epoch,proto3" json:"epoch,omitempty"`
 	Client        []byte                 `protobuf:"bytes,6,opt,name=client,proto3" json:"client,omitempty"`
 	Now           int64                  `protobuf:"varint,7,opt,name=now,proto3" json:"now,omitempty"`
+	KeepSnapshots bool                   `protobuf:"varint,870,opt,name=keep_snapshots,json=keepSnapshots,proto3" json:"keep_snapshots,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -9003,6 +9012,13 @@ func (x *RemoveName) GetNow() int64 {
 		return x.Now
 	}
 	return 0
+}
+
+func (x *RemoveName) GetKeepSnapshots() bool {
+	if x != nil {
+		return x.KeepSnapshots
+	}
+	return false
 }
 
 type Rename struct {
@@ -10098,6 +10114,7 @@ type Node struct {
 	Trash           *Trash                 `protobuf:"bytes,600,opt,name=trash,proto3" json:"trash,omitempty"`                                                                                                              // it is in the trash, and has no directory entry
 	Truncations     uint64                 `protobuf:"varint,791,opt,name=truncations,proto3" json:"truncations,omitempty"`                                                                                                 // how often its holders have made it shorter
 	Unlinked        *Trash                 `protobuf:"bytes,601,opt,name=unlinked,proto3" json:"unlinked,omitempty"`                                                                                                        // of a removed file: it goes to the trash when its holder closes it
+	KeepsName       bool                   `protobuf:"varint,870,opt,name=keeps_name,json=keepsName,proto3" json:"keeps_name,omitempty"`                                                                                    // it has lost its name in a mount or a ploop disk, and its snapshots are still found by that name
 	Promise         uint64                 `protobuf:"varint,845,opt,name=promise,proto3" json:"promise,omitempty"`                                                                                                         // odd: every acknowledged write is durable (metapb.Held.promise)
 	unknownFields   protoimpl.UnknownFields
 	sizeCache       protoimpl.SizeCache
@@ -10467,6 +10484,13 @@ func (x *Node) GetUnlinked() *Trash {
 		return x.Unlinked
 	}
 	return nil
+}
+
+func (x *Node) GetKeepsName() bool {
+	if x != nil {
+		return x.KeepsName
+	}
+	return false
 }
 
 func (x *Node) GetPromise() uint64 {
@@ -14209,11 +14233,12 @@ const file_meta_fsm_fsmpb_command_proto_rawDesc = "" +
 	"\x04size\x18\xae\x02 \x01(\x04R\x04size\x1a9\n" +
 	"\vLabelsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
-	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"J\n" +
+	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"g\n" +
 	"\x0eSwitchSnapshot\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\fR\x02id\x12\x14\n" +
 	"\x05epoch\x18\x02 \x01(\x04R\x05epoch\x12\x12\n" +
-	"\x04file\x18\x03 \x01(\x04R\x04file\"5\n" +
+	"\x04file\x18\x03 \x01(\x04R\x04file\x12\x1b\n" +
+	"\brestored\x18\xe6\x06 \x01(\x03R\brestored\"5\n" +
 	"\aFlatten\x12\x12\n" +
 	"\x04file\x18\x01 \x01(\x04R\x04file\x12\x16\n" +
 	"\x06cancel\x18\x02 \x01(\bR\x06cancel\"M\n" +
@@ -14416,7 +14441,7 @@ const file_meta_fsm_fsmpb_command_proto_rawDesc = "" +
 	"\x04_uidB\x06\n" +
 	"\x04_gidB\v\n" +
 	"\t_accessedB\v\n" +
-	"\t_modified\"\xc7\x01\n" +
+	"\t_modified\"\xef\x01\n" +
 	"\n" +
 	"RemoveName\x12\x1f\n" +
 	"\n" +
@@ -14428,7 +14453,8 @@ const file_meta_fsm_fsmpb_command_proto_rawDesc = "" +
 	"\tdirectory\x18\x04 \x01(\bR\tdirectory\x12\x14\n" +
 	"\x05epoch\x18\x05 \x01(\x04R\x05epoch\x12\x16\n" +
 	"\x06client\x18\x06 \x01(\fR\x06client\x12\x10\n" +
-	"\x03now\x18\a \x01(\x03R\x03now\"\x81\x02\n" +
+	"\x03now\x18\a \x01(\x03R\x03now\x12&\n" +
+	"\x0ekeep_snapshots\x18\xe6\x06 \x01(\bR\rkeepSnapshots\"\x81\x02\n" +
 	"\x06Rename\x12\x16\n" +
 	"\x06folder\x18\x01 \x01(\x04R\x06folder\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12\x0e\n" +
@@ -14511,7 +14537,7 @@ const file_meta_fsm_fsmpb_command_proto_rawDesc = "" +
 	"\aaddress\x18\x02 \x01(\tR\aaddress\x12%\n" +
 	"\x0eclient_address\x18\x03 \x01(\tR\rclientAddress\x12\x18\n" +
 	"\aversion\x18\x04 \x01(\tR\aversion\x12\x14\n" +
-	"\x05level\x18\x05 \x01(\x04R\x05level\"\xf3\x0e\n" +
+	"\x05level\x18\x05 \x01(\x04R\x05level\"\x93\x0f\n" +
 	"\x04Node\x12\x16\n" +
 	"\x06parent\x18\x01 \x01(\x04R\x06parent\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12\x1c\n" +
@@ -14568,7 +14594,9 @@ const file_meta_fsm_fsmpb_command_proto_rawDesc = "" +
 	"\arepairs\x18\x88\x04 \x01(\x04R\arepairs\x122\n" +
 	"\x05trash\x18\xd8\x04 \x01(\v2\x1b.pstorage.meta.fsm.v1.TrashR\x05trash\x12!\n" +
 	"\vtruncations\x18\x97\x06 \x01(\x04R\vtruncations\x128\n" +
-	"\bunlinked\x18\xd9\x04 \x01(\v2\x1b.pstorage.meta.fsm.v1.TrashR\bunlinked\x12\x19\n" +
+	"\bunlinked\x18\xd9\x04 \x01(\v2\x1b.pstorage.meta.fsm.v1.TrashR\bunlinked\x12\x1e\n" +
+	"\n" +
+	"keeps_name\x18\xe6\x06 \x01(\bR\tkeepsName\x12\x19\n" +
 	"\apromise\x18\xcd\x06 \x01(\x04R\apromise\x1a9\n" +
 	"\vLabelsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
