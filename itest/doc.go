@@ -6,6 +6,8 @@
 //	sim         simulation: a whole cluster in one process, with virtual time, and faults that a
 //	            seed decides (make test-sim)
 //	model       model checks of the safety rules (make test-sim)
+//	features    operations of different features on the same objects, in random order (make
+//	            test-unit)
 //	e2e         tests with real processes and real clients (make test-e2e)
 //	acceptance  trials that take minutes to hours: faults under load, power cuts, iSCSI conformance,
 //	            kernels in virtual machines (make judge)
