@@ -24,11 +24,9 @@ type operation struct {
 	run       func(*world, *object)
 }
 
-func anything(*object) bool         { return true }
-func isDisk(o *object) bool         { return o.isDisk }
-func isVolume(o *object) bool       { return !o.isDisk }
-func hasSnapshots(o *object) bool   { return len(o.snapshots) > 0 }
-func hasVolumeState(o *object) bool { return isVolume(o) && hasSnapshots(o) }
+func anything(*object) bool       { return true }
+func isVolume(o *object) bool     { return !o.isDisk }
+func hasSnapshots(o *object) bool { return len(o.snapshots) > 0 }
 
 var operations = []operation{
 	{2, anything, (*world).createAnother},
