@@ -26,9 +26,9 @@ var (
 	// beyondUp matches commands that need more than a one-process cluster: other hosts, disks,
 	// system directories, kernel drivers, a terminal, a Proxmox VE storage, an S3 bucket, a second
 	// cluster, damaged data, earlier entries of the trash, a guest's image, or 100 GiB.
-	beyondUp = regexp.MustCompile(` (/[a-z]|-b |\./)|--follow|discover|hwflush|hotplugd|restart-services|shaman|vhost |nbd (map|list$|unmap)|claims clear|\d@host|` +
+	beyondUp = regexp.MustCompile(` (/[a-z]|-b |\./)|--follow|discover|hwflush|hotplugd|restart-services|shaman|vhost |nbd (map|list$|unmap)|\d@host|` +
 		`192\.168\.|net\.back|auth-node|require-auth|revoke-node|rotate-ca|-token|rm-mds|rm-cs -f|load-license|account-create [a-z]|--disk |--host b|vm1\.raw|` +
-		`(set-attr|attachments) fast\b|\$REPO|backup (repo|schedule) |socket=/run/db|divergence (list|resolve) |unconfirmed/|` +
+		`(set-attr|attachments) fast\b|\$REPO|backup (repo|schedule) |socket=/run/db|divergence (list|resolve) |unconfirmed/|claims clear|` +
 		`disk (add|remove|grow|detach)|host (remove|clean)|shutdown|set-password|\.ova |https://example|TOKEN|trash (restore \S+ --|purge db)|-c (east|west|pcs2) `)
 )
 
