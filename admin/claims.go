@@ -13,6 +13,7 @@ import (
 	"pstorage/admin/views"
 	"pstorage/internal/claim"
 	"pstorage/internal/english"
+	"pstorage/internal/shell"
 	"pstorage/meta/metapb"
 	"pstorage/meta/targetpb"
 )
@@ -151,8 +152,9 @@ func invalidating(ctx context.Context, c *Client, r *metapb.ListClaimsRequest, o
 func warnOfClaims(c *Client, all []*metapb.Claim) {
 	list := views.NewClaims(all)
 	for _, one := range list[:min(len(list), maxClaimWarnings)] {
-		c.notify(Warning, "client %[1]s may still hold the old data of %[2]s, and will be refused if it reconnects; "+
-			"once it has stopped, run: pstorage claims clear '%[2]s' %[1]s", views.Printable(one.Client), views.Printable(one.Name))
+		client, name := views.Printable(one.Client), views.Printable(one.Name)
+		c.notify(Warning, "client %s may still hold the old data of %s, and will be refused if it reconnects; "+
+			"once it has stopped, run: pstorage claims clear %s %s", client, name, shell.Quote(name), shell.Quote(client))
 	}
 	if len(list) > maxClaimWarnings {
 		c.notify(Warning, `"pstorage claims list" shows %d more`, len(list)-maxClaimWarnings)

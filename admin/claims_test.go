@@ -37,13 +37,13 @@ func TestDestructiveOperationsNameOrClearTheClaimsThatTheyInvalidate(t *testing.
 	}
 	wantError(t, c.UnblockNBDClient(ctx, "demo", "10.0.0.1"), admin.NotFound, "no refusal")
 	ok(c.Rollback(ctx, plan))
-	wantNotice(t, cluster.Notices(), "claims clear 'demo' 10.0.0.1")
+	wantNotice(t, cluster.Notices(), "claims clear 'demo' '10.0.0.1'")
 	wantClaims(t, c, "demo 10.0.0.1 stale")
 	check(c.UnblockNBDClient(ctx, "demo", "10.0.0.1"))
 
 	claims("10.0.0.2")
 	check(c.RenameVolume(ctx, "demo", "other"))
-	wantNotice(t, cluster.Notices(), "claims clear 'demo' 10.0.0.2")
+	wantNotice(t, cluster.Notices(), "claims clear 'demo' '10.0.0.2'")
 	check(c.RenameVolume(ctx, "other", "demo"))
 	wantClaims(t, c, "demo 10.0.0.2 current")
 	ok(c.ClearClaims(ctx, "demo", "10.0.0.2"))

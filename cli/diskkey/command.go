@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"pstorage/cli/systemd"
+	"pstorage/internal/shell"
 )
 
 const (
@@ -88,7 +89,7 @@ func transientUnit(inputs systemd.Inputs) []string {
 func runDetached(ctx context.Context, launcher []string, line string) (string, error) {
 	return output(ctx, append(launcher, "/bin/sh"), func(c *exec.Cmd) {
 		// The line is no argument, because systemd would expand its variables, and log it.
-		c.Stdin = strings.NewReader(testVariable + "=1 exec /bin/sh -c '" + strings.ReplaceAll(line, "'", `'\''`) + "' </dev/null\n")
+		c.Stdin = strings.NewReader(testVariable + "=1 exec /bin/sh -c " + shell.Quote(line) + " </dev/null\n")
 		c.Env, c.SysProcAttr = []string{unitPath, "USER=root"}, &syscall.SysProcAttr{Setsid: true}
 		c.Cancel = func() error { return syscall.Kill(-c.Process.Pid, syscall.SIGKILL) }
 	})

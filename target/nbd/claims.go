@@ -7,7 +7,6 @@ import (
 	"log/slog"
 	"net"
 	"net/netip"
-	"strings"
 	"sync/atomic"
 	"syscall"
 	"time"
@@ -16,6 +15,7 @@ import (
 	"pstorage/internal/claim"
 	"pstorage/internal/process"
 	"pstorage/internal/retry"
+	"pstorage/internal/shell"
 )
 
 // LocalClientPrefix, with the host's boot ID, stands for the local clients whose processes a server
@@ -94,7 +94,7 @@ func (all *claims) open(ctx context.Context, nc net.Conn, a *handshakeResult) (*
 	switch {
 	case errors.Is(err, claim.ErrOtherData) && byAddress:
 		err = fmt.Errorf("it was replaced or rolled back after a client at %[2]s wrote to it and lost its connection; "+
-			"stop that guest or client, and then run: pstorage nbd unblock '%[1]s' %[2]s", strings.ReplaceAll(wanted.Name, "'", `'\''`), client)
+			"stop that guest or client, and then run: pstorage nbd unblock %[1]s %[2]s", shell.Quote(wanted.Name), client)
 	case errors.Is(err, claim.ErrOtherData):
 		err = fmt.Errorf("it was replaced or rolled back while this process was using it; restart the guest or client, "+
 			"or delete %s if it has detached the disk", all.local.path(wanted))
