@@ -160,7 +160,7 @@ func (t *transfer) export(ctx context.Context, found *metapb.Snapshot, o BackupO
 	}
 	defer client.Close()
 	view := views.NewSnapshot(found)
-	h := stream.Header{Size: int64(view.Size), From: o.From, Created: view.Created, Name: view.At()}
+	h := stream.Header{Size: wholeSectors(int64(view.Size)), From: o.From, Created: view.Created, Name: view.At()}
 	h.Snapshot, h.Contents = exportedIDs(found)
 	if len(h.Name) > stream.MaxName {
 		h.Name = ""

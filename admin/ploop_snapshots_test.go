@@ -1,6 +1,7 @@
 package admin_test
 
 import (
+	"io"
 	"math/rand/v2"
 	"testing"
 
@@ -47,6 +48,7 @@ func TestAPloopDiskChangesUnderASnapshotOfItsDirectory(t *testing.T) {
 	change(func(tree *ploop.Tree) error { return tree.Delete(older) })   // removes an image
 	change(func(tree *ploop.Tree) error { return tree.SetVersion(1) })   // replaces the images
 
+	check(c.Export(ctx, disk[1:]+"@nightly", io.Discard, admin.BackupOptions{})) // its length is no multiple of a sector
 	for _, s := range nightly {
 		ok(c.Rollback(ctx, ok(c.PlanRollback(ctx, s.Volume+"@nightly"))))
 	}
