@@ -45,3 +45,21 @@ func TestARollbackOfADiskInvalidatesTheClaimsToItsCurrentState(t *testing.T) {
 	ok(c.DeleteLUN(ctx, plan))
 	check(disks.CheckRollback(ctx, disk))
 }
+
+func TestARollbackOfADisksFilesInvalidatesItsClaims(t *testing.T) {
+	const disk = "ct/" + descriptor.Name
+	cluster, m := startMounted(t)
+	c, ctx, meta := cluster.Admin, t.Context(), ok(cluster.Dial()).Meta
+	m.mkdir("ct")
+	format := ploop.Format{Geometry: image.Geometry{Version: 2, Size: 1 << 20, Cluster: 64 << 10}}
+	check(ploop.Create(ok(m.disks.Folder(ctx, "/ct")), descriptor.Name, "root.hds", format, nil))
+	ok(c.TakeSnapshots(ctx, []string{disk, "ct/root.hds"}, admin.SnapshotOptions{Name: "s"}))
+	for rollbacks, file := range []string{disk, "ct/root.hds"} {
+		claimAs(t, meta, disk, "10.0.0.1", claim.DiskContents(0, uint64(rollbacks)))
+		wantClaims(t, c, disk+" 10.0.0.1 current")
+		ok(c.Rollback(ctx, ok(c.PlanRollback(ctx, file+"@s"))))
+		wantClaims(t, c, disk+" 10.0.0.1 stale")
+		ok(c.ClearClaims(ctx, disk, "10.0.0.1"))
+	}
+	wantNotice(t, cluster.Notices(), "client 10.0.0.1 may still hold")
+}

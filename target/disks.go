@@ -13,6 +13,8 @@ import (
 
 	"pstorage/blockstore/block"
 	"pstorage/blockstore/files"
+	"pstorage/internal/claim"
+	"pstorage/meta/metapb"
 	"pstorage/ploop"
 	"pstorage/ploop/descriptor"
 	"pstorage/ploop/image"
@@ -107,7 +109,11 @@ func (v *Volumes) resolveDisk(ctx context.Context, name string, d diskName) (inf
 	id := uuid.NewSHA1(cluster, append(binary.BigEndian.AppendUint64([]byte("ploop"), uint64(directory)), state...))
 	info = block.VolumeInfo{Name: name, Size: described.Size, ID: id, ReadOnly: state != descriptor.Top || described.Split()}
 	if state == descriptor.Top {
-		info.Contents = described.Rollbacks + 1 // clients take 0 for unknown
+		f, err := v.meta.Lookup(ctx, &metapb.LookupRequest{Path: path.Dir(d.path)})
+		if err != nil {
+			return info, diskState{}, explain(err)
+		}
+		info.Contents = claim.DiskContents(described.Rollbacks, f.GetRollbacks())
 	}
 	return info, diskState{directory, state}, nil
 }

@@ -1,6 +1,7 @@
 package target
 
 import (
+	"bytes"
 	"context"
 	"errors"
 	"sync"
@@ -152,6 +153,26 @@ func TestOnlyARollbackChangesTheContentsOfAPloopDisk(t *testing.T) {
 		if info.Contents != step.contents {
 			t.Errorf("step %d: contents %d, want %d", i, info.Contents, step.contents)
 		}
+	}
+}
+
+func TestARollbackOfAnImageChangesTheContentsOfItsPloopDisk(t *testing.T) {
+	const name, path = "vm/" + descriptor.Name, "/vm/root.hds"
+	must, ctx, id := failOn(t), t.Context(), bytes.Repeat([]byte{1}, 16)
+	v, m := serveDisks(t)
+	directory, err := v.disks.Folder(ctx, "/vm")
+	must(err)
+	must(ploop.Create(directory, descriptor.Name, "root.hds", ploop.Format{Geometry: image.Geometry{Version: 2, Size: 1 << 20, Cluster: 64 << 10}}, nil))
+	d, before, err := v.Open(ctx, name)
+	must(err)
+	_, err = m.Snapshot(ctx, &metapb.SnapshotRequest{Paths: []string{path}, Ids: [][]byte{id}})
+	must(errors.Join(err, d.Close(), v.release(ctx, name, false)))
+	_, err = m.SwitchSnapshot(ctx, &metapb.SwitchSnapshotRequest{Id: id})
+	must(err)
+	d, after, err := v.Open(ctx, name)
+	must(err)
+	if must(d.Close()); after.Contents == before.Contents {
+		t.Errorf("the contents are still %d", after.Contents)
 	}
 }
 

@@ -41,6 +41,13 @@ func Contents(data string) uint64 {
 	return contents
 }
 
+// DiskContents identifies the contents of a ploop disk by its own rollbacks, and by those of the
+// files in its directory. It is never 0, which clients take for unknown.
+func DiskContents(ofDisk, ofFiles uint64) uint64 { return ofFiles<<32 + ofDisk + 1 }
+
+// FileRollbacks returns the second argument of DiskContents.
+func FileRollbacks(contents uint64) uint64 { return contents >> 32 }
+
 // lunScheme begins the names of LUNs. No path of a volume has two slashes in a row.
 const lunScheme = "iscsi://"
 

@@ -193,7 +193,7 @@ func (c Claims) judge(keys [][]byte, nameOf func(hash []byte, file uint64) strin
 		one.Path, file = c.resolve(claim.ParseName(r.Export))
 		one.Stale = contents != file
 		if one.Path != "" && file == 0 { // only front ends know the data
-			one.Stale = r.Blocked || r.Volume == claim.Unknown
+			one.Stale = r.Blocked || r.Volume == claim.Unknown || c.missesDiskRollback(one)
 		}
 		one.Stale = one.Stale || one.Path == ""
 		one.Refused = r.Blocked && one.Stale && one.Path != ""
@@ -204,6 +204,23 @@ func (c Claims) judge(keys [][]byte, nameOf func(hash []byte, file uint64) strin
 
 // diskDescriptor ends the path of a ploop disk.
 const diskDescriptor = "/DiskDescriptor.xml"
+
+// countDiskRollback notes the rollback of a file in a directory with a ploop disk. The descriptor's
+// own count would not change, or would even return to an earlier value.
+func countDiskRollback(tx *txn, directory uint64) {
+	if _, _, err := tx.entry(directory, diskDescriptor[1:], 0); err == nil && tx.level() >= ClaimLevel {
+		n := tx.node(directory)
+		n.Rollbacks++
+		tx.putNode(directory, n)
+	}
+}
+
+// missesDiskRollback reports whether a claim to a ploop disk predates a rollback of its files.
+func (c Claims) missesDiskRollback(one Claim) bool {
+	directory, isDisk := strings.CutSuffix(one.Path, diskDescriptor)
+	_, n, _ := c.v.find(directory + "/")
+	return isDisk && claim.FileRollbacks(claim.Contents(one.Data)) != n.GetRollbacks()
+}
 
 // resolve returns the volume that a name leads to. Its file is 0 for a snapshot or a ploop disk.
 func (c Claims) resolve(name claim.Name) (path string, file uint64) {

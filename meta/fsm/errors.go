@@ -57,8 +57,8 @@ var (
 	ErrUnknownHostGroup = reason.New(codes.NotFound, "UNKNOWN_HOST_GROUP", "no such host group")
 	// ErrUnknownExport: nothing is exported under the name.
 	ErrUnknownExport = reason.New(codes.NotFound, "UNKNOWN_EXPORT", "no such export")
-	// ErrNotBlocked: an NBD client was not refused under an export name.
-	ErrNotBlocked = reason.New(codes.NotFound, "NOT_BLOCKED", "no refusal is due, because the client has no claim to earlier data of that name")
+	// ErrNotBlocked: an NBD client has no stale claim under an export name.
+	ErrNotBlocked = reason.New(codes.NotFound, "NOT_BLOCKED", "the client is not blocked, because it has no claim to earlier data of that name")
 	// ErrUnknownNode: no machine with the id has joined, or it was forgotten after it was revoked.
 	ErrUnknownNode = reason.New(codes.NotFound, "UNKNOWN_NODE", "no such node")
 	// ErrUnknownResource: no resource of high availability has the name.

@@ -126,5 +126,6 @@ func (k KeptSnapshots) restore(c *fsmpb.SwitchSnapshot) (*File, error) {
 	}
 	tx.move(f.ID, f.Node, deleted.Parent, path.Base(name))
 	tx.touch(deleted.Parent, c.Restored)
+	countDiskRollback(tx, deleted.Parent)
 	return tx.file(f.ID, f.Node), nil
 }

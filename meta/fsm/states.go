@@ -136,6 +136,7 @@ func succeed(tx *txn, id, file uint64, old *fsmpb.Node, s *fsmpb.Snapshot) *fsmp
 	tx.putChild(id, n)
 	tx.put(tx.names, nameKeyOf(n.Parent, n.Name), nodeKey(id))
 	formerInitiatorTable{tx}.add(file, old)
+	countDiskRollback(tx, n.Parent)
 	tx.moveLun(old.Target, file, id)
 	tx.retire(file, old, id)
 	tx.pruneRetired(id)

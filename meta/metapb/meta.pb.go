@@ -552,7 +552,8 @@ type FileInfo struct {
 	Packing       *packpb.Status      `protobuf:"bytes,601,opt,name=packing,proto3" json:"packing,omitempty"`                         // absent: it has no packs, and is not to get any
 	Truncations   uint64              `protobuf:"varint,791,opt,name=truncations,proto3" json:"truncations,omitempty"`                // how often its holders have made it shorter; 0 below level 14
 	CacheState    FileInfo_CacheState `protobuf:"varint,700,opt,name=cache_state,json=cacheState,proto3,enum=pstorage.meta.v1.FileInfo_CacheState" json:"cache_state,omitempty"`
-	Promise       uint64              `protobuf:"varint,845,opt,name=promise,proto3" json:"promise,omitempty"` // the last committed Held.promise
+	Promise       uint64              `protobuf:"varint,845,opt,name=promise,proto3" json:"promise,omitempty"`     // the last committed Held.promise
+	Rollbacks     uint64              `protobuf:"varint,871,opt,name=rollbacks,proto3" json:"rollbacks,omitempty"` // of a directory: how often its files were rolled back while it had a ploop disk
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -912,6 +913,13 @@ func (x *FileInfo) GetCacheState() FileInfo_CacheState {
 func (x *FileInfo) GetPromise() uint64 {
 	if x != nil {
 		return x.Promise
+	}
+	return 0
+}
+
+func (x *FileInfo) GetRollbacks() uint64 {
+	if x != nil {
+		return x.Rollbacks
 	}
 	return 0
 }
@@ -14758,7 +14766,7 @@ const file_meta_metapb_meta_proto_rawDesc = "" +
 	"\bencoding\x18\xd9\x04 \x01(\tR\bencoding\x12!\n" +
 	"\vcompression\x18\xda\x04 \x01(\tR\vcompression\x12 \n" +
 	"\vwrite_cache\x18\xbc\x05 \x01(\rR\n" +
-	"writeCache\"\xa8\x0e\n" +
+	"writeCache\"\xc7\x0e\n" +
 	"\bFileInfo\x12\x12\n" +
 	"\x04path\x18\x01 \x01(\tR\x04path\x12\x0e\n" +
 	"\x02id\x18\x02 \x01(\x04R\x02id\x12\x1c\n" +
@@ -14816,7 +14824,8 @@ const file_meta_metapb_meta_proto_rawDesc = "" +
 	"\vtruncations\x18\x97\x06 \x01(\x04R\vtruncations\x12G\n" +
 	"\vcache_state\x18\xbc\x05 \x01(\x0e2%.pstorage.meta.v1.FileInfo.CacheStateR\n" +
 	"cacheState\x12\x19\n" +
-	"\apromise\x18\xcd\x06 \x01(\x04R\apromise\x1a9\n" +
+	"\apromise\x18\xcd\x06 \x01(\x04R\apromise\x12\x1d\n" +
+	"\trollbacks\x18\xe7\x06 \x01(\x04R\trollbacks\x1a9\n" +
 	"\vLabelsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"E\n" +
