@@ -60,7 +60,22 @@ func (c *Client) ClearClaims(ctx context.Context, name, client string) ([]views.
 			c.notify(Warning, "%v; if the initiator is logged in, it must log in again", err)
 		}
 	}
-	return views.NewClaims(all), clearClaims(ctx, c, all)
+	if err := clearClaims(ctx, c, all); err != nil {
+		return nil, err
+	}
+	if i := slices.IndexFunc(all, func(one *metapb.Claim) bool { return !one.Stale }); i >= 0 {
+		warnIfOpen(ctx, c, all[i])
+	}
+	return views.NewClaims(all), nil
+}
+
+// warnIfOpen warns that a cleared claim may have been that of a connected client. That is no reason
+// to refuse, because a volume also stays open for other clients, and briefly after the last one.
+func warnIfOpen(ctx context.Context, c *Client, cleared *metapb.Claim) {
+	if f, _ := c.lookup(unconditional(ctx), cleared.Path); f.GetHolder() != "" {
+		c.notify(Warning, "%s is still open on host %s; if client %s is connected, restart it, because it is no longer protected from a rollback",
+			cleared.Path[1:], f.GetHolderHost(), views.Printable(claim.Initiator(cleared.Client)))
+	}
 }
 
 func isBlockedLUN(c *metapb.Claim) bool {
@@ -145,6 +160,8 @@ func invalidating(ctx context.Context, c *Client, r *metapb.ListClaimsRequest, o
 		c.notify(Warning, `%v; check "pstorage claims list"`, err)
 	} else if !clearing {
 		warnOfClaims(c, stale)
+	} else if cleared := views.NewClaims(stale); len(cleared) > 0 {
+		c.notify(Info, "cleared the claims of %s", clientsOf(cleared))
 	}
 	return nil
 }
@@ -153,8 +170,12 @@ func warnOfClaims(c *Client, all []*metapb.Claim) {
 	list := views.NewClaims(all)
 	for _, one := range list[:min(len(list), maxClaimWarnings)] {
 		client, name := views.Printable(one.Client), views.Printable(one.Name)
+		arguments := shell.Quote(name) + " " + shell.Quote(client)
+		if strings.HasPrefix(name, "-") {
+			arguments = "-- " + arguments
+		}
 		c.notify(Warning, "client %s may still hold the old data of %s, and will be refused if it reconnects; "+
-			"once it has stopped, run: pstorage claims clear %s %s", client, name, shell.Quote(name), shell.Quote(client))
+			"once it has stopped, run: pstorage claims clear %s", client, name, arguments)
 	}
 	if len(list) > maxClaimWarnings {
 		c.notify(Warning, `"pstorage claims list" shows %d more`, len(list)-maxClaimWarnings)
@@ -163,9 +184,13 @@ func warnOfClaims(c *Client, all []*metapb.Claim) {
 
 // claimsSentence returns a space and a sentence for a question, or nothing if there are no claims.
 func claimsSentence(all []views.Claim) string {
-	clients := slices.Compact(slices.Sorted(slices.Values(views.Map(all, func(c views.Claim) string { return views.Printable(c.Client) }))))
-	if len(clients) == 0 {
+	if len(all) == 0 {
 		return ""
 	}
-	return " " + english.Capital(english.Names("client", clients, len(clients))) + " may still hold the present data, and will be refused other data."
+	return " " + english.Capital(clientsOf(all)) + " may still hold the present data, and will be refused other data."
+}
+
+func clientsOf(all []views.Claim) string {
+	clients := slices.Compact(slices.Sorted(slices.Values(views.Map(all, func(c views.Claim) string { return views.Printable(c.Client) }))))
+	return english.Names("client", clients, len(clients))
 }

@@ -1,6 +1,7 @@
 package admin_test
 
 import (
+	"errors"
 	"slices"
 	"strings"
 	"testing"
@@ -35,7 +36,7 @@ func TestDestructiveOperationsNameOrClearTheClaimsThatTheyInvalidate(t *testing.
 	if !strings.Contains(plan.Question(), "Client 10.0.0.1 ") {
 		t.Error(plan.Question())
 	}
-	wantError(t, c.UnblockNBDClient(ctx, "demo", "10.0.0.1"), admin.NotFound, "no refusal")
+	wantError(t, c.UnblockNBDClient(ctx, "demo", "10.0.0.1"), admin.NotFound, "not blocked")
 	ok(c.Rollback(ctx, plan))
 	wantNotice(t, cluster.Notices(), "claims clear 'demo' '10.0.0.1'")
 	wantClaims(t, c, "demo 10.0.0.1 stale")
@@ -51,6 +52,7 @@ func TestDestructiveOperationsNameOrClearTheClaimsThatTheyInvalidate(t *testing.
 	claims("10.0.0.3")
 	check(c.RemoveVolume(admin.ClearingClaims(ctx, true), ok(c.PlanRemoveVolume(ctx, "demo"))))
 	wantClaims(t, c)
+	wantNotice(t, cluster.Notices(), "cleared the claims of client 10.0.0.3")
 }
 
 func TestARefusalIsAConditionUntilItsClaimIsCleared(t *testing.T) {
@@ -78,4 +80,13 @@ func TestARefusalIsAConditionUntilItsClaimIsCleared(t *testing.T) {
 	claimAs(t, meta, claim.LUN(iqn, 1), "iqn.b", file)
 	ok(c.DeleteLUN(ctx, ok(c.PlanDeleteLUN(ctx, "t", 1))))
 	wantNotice(t, cluster.Notices(), "client iqn.b may still hold")
+}
+
+func TestClearingAClaimToAnOpenVolumeWarns(t *testing.T) {
+	cluster, c := withVolume(t, 1)
+	v, client := openVolume(t, c, "demo")
+	defer func() { check(errors.Join(v.Close(), client.Close())) }()
+	claimAs(t, ok(cluster.Dial()).Meta, "demo", "10.0.0.1", ok(c.Volume(t.Context(), "demo")).ID)
+	ok(c.ClearClaims(t.Context(), "demo", "10.0.0.1"))
+	wantNotice(t, cluster.Notices(), "no longer protected")
 }
