@@ -30,9 +30,8 @@
 // are hints: the kernel's answer decides. Before Linux 5.14 the kernel only tells whether a device
 // is still the one that the record was made for (Host.instance).
 //
-// The record has a second copy under /dev, so that a full or missing /run does not hold up a device
-// (record.go). The backend identifier also has the volume's ID and contents, so a lost record does
-// not lead to other data.
+// The record has a second copy under /dev, so that a full or missing /run neither holds up a device
+// nor leads it to other data (record.go).
 //
 // A device whose servers' hosts are detached from the volume is ended instead of reconnected, so
 // that its requests fail at once and cannot take effect after a later attachment (fence.go). So

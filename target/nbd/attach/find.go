@@ -60,11 +60,10 @@ func (h *Host) maps(index uint32, volume string, noted *Record) (bool, error) {
 
 // has reports whether a device maps the volume, or did last.
 func (h *Host) has(index uint32, volume string, noted *Record) (bool, error) {
-	name, err := h.backendOf(index)
+	name, err := os.ReadFile(filepath.Join(h.Sysfs, deviceName(index), "backend"))
 	switch {
 	case err == nil:
-		_, ours := parseBackend(name, volume)
-		return ours, nil
+		return strings.TrimSpace(string(name)) == backend(volume), nil
 	case !h.NoBackendName || noted.Volume != volume || noted.Index != index:
 		return false, nil // most devices have no backend name
 	case noted.Instance == "":

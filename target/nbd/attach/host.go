@@ -80,6 +80,9 @@ type Status struct {
 	Kept bool  `json:"kept"` // a supervisor looks after its connections
 }
 
+// backend returns the kernel's name for a volume's device.
+func backend(volume string) string { return "pstorage:" + volume }
+
 func (h *Host) recordPath(volume string) string {
 	return filepath.Join(h.Folder, url.PathEscape(volume)+".json")
 }

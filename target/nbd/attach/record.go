@@ -8,19 +8,15 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
-	"strings"
-
-	"github.com/google/uuid"
 
 	"pstorage/internal/smallfile"
-	"pstorage/target/nbd"
 )
 
 // errUnrecorded means that neither copy of a record could be written.
 var errUnrecorded = errors.New("cannot record the connections of the device; free space or fix the file system")
 
-// sparePath is the second copy of a record, from which a later supervisor takes only the
-// connections. It is beside the device nodes, so it does not share the fate of /run.
+// sparePath is the second copy of a record, for a later supervisor. It is beside the device
+// nodes, so it does not share the fate of /run.
 func (h *Host) sparePath(volume string) string {
 	return filepath.Join(h.Dev, ".pstorage", filepath.Base(h.recordPath(volume)))
 }
@@ -98,32 +94,4 @@ func (k *supervisor) saveOrDefer() error {
 		return err
 	}
 	return nil
-}
-
-// backendPrefix begins the kernel's name for a volume's device. It is all that versions before 0.6
-// use.
-func backendPrefix(volume string) string { return "pstorage:" + volume }
-
-// backendName also identifies the mapped data, so that a device that has lost its record cannot be
-// connected to other data.
-func backendName(volume string, e nbd.Export) string {
-	return fmt.Sprintf("%s?%s/%x", backendPrefix(volume), uuid.UUID(e.ID), e.Contents)
-}
-
-// parseBackend returns the ID and the contents in a backend name, if it is that of a volume.
-func parseBackend(name, volume string) (e nbd.Export, ok bool) {
-	rest, _ := strings.CutPrefix(name, backendPrefix(volume)+"?")
-	id, contents, _ := strings.Cut(rest, "/")
-	e.ID, _ = uuid.Parse(id)
-	_, _ = fmt.Sscanf(contents, "%x", &e.Contents)
-	if name == backendName(volume, e) {
-		return e, true
-	}
-	return nbd.Export{}, name == backendPrefix(volume)
-}
-
-// backendOf returns the kernel's name for a device.
-func (h *Host) backendOf(index uint32) (string, error) {
-	name, err := os.ReadFile(filepath.Join(h.Sysfs, deviceName(index), "backend"))
-	return strings.TrimSpace(string(name)), err
 }

@@ -7,8 +7,6 @@ import (
 	"slices"
 	"strings"
 	"testing"
-
-	"pstorage/target/nbd"
 )
 
 func (b *bench) recordedSessions() []string {
@@ -109,7 +107,7 @@ func TestARecordIsOverwrittenInPlace(t *testing.T) {
 	}
 }
 
-func TestADeviceWithoutARecordReconnectsOnlyToItsData(t *testing.T) {
+func TestADeviceWithOnlyItsSpareRecordReconnectsOnlyToItsData(t *testing.T) {
 	for _, c := range []struct {
 		id       byte
 		contents uint64
@@ -125,16 +123,6 @@ func TestADeviceWithoutARecordReconnectsOnlyToItsData(t *testing.T) {
 		b.replace(c.id)
 		if err := k.reconnectAll(t.Context()); !errors.Is(err, c.want) || (b.kernel.alive(0) == 2) != (c.want == nil) {
 			t.Errorf("%+v: %d connections, %v", c, b.kernel.alive(0), err)
-		}
-	}
-}
-
-func TestABackendNameBelongsToOneVolume(t *testing.T) {
-	e := nbd.Export{ID: [16]byte{1}, Contents: 0xab}
-	for name, want := range map[string]bool{backendName("d/v", e): true, "pstorage:d/v": true, backendName("d/v2", e): false,
-		backendName("d/v?x", e): false, "pstorage:d/v?": false, "": false} {
-		if _, ok := parseBackend(name, "d/v"); ok != want {
-			t.Errorf("%q: %v, want %v", name, ok, want)
 		}
 	}
 }

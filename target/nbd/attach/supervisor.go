@@ -92,7 +92,7 @@ func (h *Host) Map(ctx context.Context, want Mapping, ready func(Record)) error 
 // begin finds the volume's device, or makes it.
 func (k *supervisor) begin(ctx context.Context) error {
 	k.restore()
-	k.device.DeadTimeout = k.want.DeadTimeout
+	k.device.Backend, k.device.DeadTimeout = backend(k.want.Volume), k.want.DeadTimeout
 	var index uint32
 	var err error
 	if index, k.found, err = k.find(k.want.Volume); err != nil {
@@ -129,8 +129,11 @@ func (k *supervisor) undo(ctx context.Context, err error) error {
 
 // restore takes over the connections of an old record, and its volume's identity for adopt.
 func (k *supervisor) restore() {
-	old := k.readRecord(k.recordPath(k.want.Volume))
-	k.conns.restore(append(old.Sessions, k.readRecord(k.sparePath(k.want.Volume)).Sessions...))
+	old, spare := k.readRecord(k.recordPath(k.want.Volume)), k.readRecord(k.sparePath(k.want.Volume))
+	k.conns.restore(append(old.Sessions, spare.Sessions...))
+	if old.Volume == "" {
+		old = spare
+	}
 	k.record = Record{Volume: k.want.Volume, Servers: k.want.Servers, DeadTimeout: int(k.want.DeadTimeout / time.Second), Supervisor: os.Getpid(),
 		Instance: noInstance, VolumeID: old.VolumeID, Contents: old.Contents}
 }
@@ -152,13 +155,7 @@ func (k *supervisor) adopt(index uint32) (err error) {
 	if k.device.Export.Size, err = k.size(k.index); err != nil {
 		return err
 	}
-	if k.device.Backend, err = k.backendOf(index); err != nil && !k.NoBackendName {
-		return err
-	}
-	k.device.Backend = cmp.Or(k.device.Backend, backendPrefix(k.want.Volume))
-	mapped, _ := parseBackend(k.device.Backend, k.want.Volume)
-	k.device.Export.Name, k.device.Export.ID = k.want.Volume, cmp.Or(mapped.ID, k.record.VolumeID)
-	k.device.Export.Contents = cmp.Or(mapped.Contents, k.record.Contents)
+	k.device.Export.Name, k.device.Export.ID, k.device.Export.Contents = k.want.Volume, k.record.VolumeID, k.record.Contents
 	ro, err := k.readOnly(k.index)
 	k.device.Export.SetReadOnly(ro)
 	return err
@@ -169,9 +166,6 @@ func (k *supervisor) connect(ctx context.Context) error {
 	sockets, err := k.dialAll(ctx, k.want.Connections)
 	if err != nil {
 		return err
-	}
-	if k.device.Backend = backendPrefix(k.want.Volume); !k.NoBackendName {
-		k.device.Backend = backendName(k.want.Volume, k.device.Export)
 	}
 	d := k.device
 	d.SizeLast = !k.NoBackendName // older kernels may not scan for partitions after a resize
