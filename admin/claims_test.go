@@ -77,7 +77,12 @@ func TestARefusalIsAConditionUntilItsClaimIsCleared(t *testing.T) {
 	ok(c.ClearClaims(ctx, "t/1", "iqn.a"))
 	wantCondition(false)
 
-	claimAs(t, meta, claim.LUN(iqn, 1), "iqn.b", file)
+	claimAs(t, meta, claim.LUN(iqn, 1), "iqn.b,i,0x800000000001", file+1)
+	claimAs(t, meta, claim.LUN(iqn, 1), "iqn.b,i,0x800000000001", file)
+	wantCondition(true)
+	claimAs(t, meta, claim.LUN(iqn, 1), "iqn.b", file) // the successor of a killed guest writes
+	wantCondition(false)
+	wantClaims(t, c, iqn+"/1 iqn.b current")
 	ok(c.DeleteLUN(ctx, ok(c.PlanDeleteLUN(ctx, "t", 1))))
 	wantNotice(t, cluster.Notices(), "client iqn.b may still hold")
 }

@@ -73,11 +73,12 @@ func (c *Client) SetLUN(ctx context.Context, target string, number uint32, o Set
 			t, err = c.awaitEnforced(ctx, t, cmp.Or(o.Wait, DefaultTargetWait), fmt.Sprintf("the access to LUN %d was saved", number),
 				"initiators may still have their earlier access")
 		}
-		if err == nil && len(r.Unblock) > 0 {
-			err = clearLUNClaims(ctx, c, iqn, number, r.Unblock)
-		}
 		for _, name := range r.Unblock {
-			if err == nil && !slices.ContainsFunc(t.GetSessions(), func(s *targetpb.Session) bool { return strings.EqualFold(s.GetInitiator(), name) }) {
+			var cleared bool
+			if err == nil {
+				cleared, err = clearLUNClaims(ctx, c, iqn, number, name)
+			}
+			if err == nil && !cleared && !slices.ContainsFunc(t.GetSessions(), func(s *targetpb.Session) bool { return strings.EqualFold(s.GetInitiator(), name) }) {
 				c.notify(Warning, "initiator %s is not logged in to target %s; check its name", name, iqn)
 			}
 		}
@@ -90,15 +91,14 @@ func (c *Client) SetLUN(ctx context.Context, target string, number uint32, o Set
 	})
 }
 
-// clearLUNClaims clears the stale claims of some initiators to a LUN.
-func clearLUNClaims(ctx context.Context, c *Client, target string, number uint32, initiators []string) error {
+// clearLUNClaims clears the stale claims of an initiator to a LUN, and reports whether it had any.
+func clearLUNClaims(ctx context.Context, c *Client, target string, number uint32, initiator string) (bool, error) {
 	stale, err := findClaims(ctx, c, lunClaims(target, &targetpb.Lun{Number: number}), true)
 	if err != nil {
-		return err
+		return false, err
 	}
-	return clearClaims(ctx, c, slices.DeleteFunc(stale, func(one *metapb.Claim) bool {
-		return !slices.ContainsFunc(initiators, func(name string) bool { return strings.EqualFold(name, claim.Initiator(one.Client)) })
-	}))
+	stale = slices.DeleteFunc(stale, func(one *metapb.Claim) bool { return !strings.EqualFold(initiator, claim.Initiator(one.Client)) })
+	return len(stale) > 0, clearClaims(ctx, c, stale)
 }
 
 // warnOfBlocked names the initiators that know another disk by a LUN's number, and so will not see

@@ -64,10 +64,23 @@ func (t clientClaimTable) bind(b *fsmpb.NbdBinding) (*fsmpb.NbdBinding, error) {
 		return &fsmpb.NbdBinding{}, nil
 	case have.Volume == b.Volume, have.Volume == "":
 		t.put(b, &fsmpb.NbdBinding{Volume: b.Volume, Owner: b.Owner})
+		t.endPortRefusals(b)
 	default:
 		t.put(b, &fsmpb.NbdBinding{Volume: have.Volume, Owner: have.Owner, Blocked: true})
 	}
 	return have, nil
+}
+
+// endPortRefusals stops reporting the random ports of an initiator that has been admitted. Those of
+// a killed program would be reported for ever. They keep their claims.
+func (t clientClaimTable) endPortRefusals(b *fsmpb.NbdBinding) {
+	for _, key := range t.refusals().keys(clientClaimKey(b.Export, b.Client+claim.PortSeparator+"80")) {
+		t.refusals().delete(key)
+		if record := t.get(key); record.Blocked {
+			record.Blocked = false
+			t.records().put(key, record)
+		}
+	}
 }
 
 func (t clientClaimTable) put(b, record *fsmpb.NbdBinding) {
