@@ -12,7 +12,7 @@ import (
 // errReplaced means that the volume was opened again, as another unit.
 var errReplaced = errors.New("the volume now belongs to another logical unit")
 
-// reservationRecord guards the saved reservations of a volume: only the unit that has loaded them
+// reservationRecord guards the saved reservations of a volume: only the unit that was opened
 // last may replace them. A unit whose volume has lost its lease, and was opened again, may still be
 // waiting to save an older state. The store would accept that as the new unit's, under the new
 // lease.
@@ -25,6 +25,7 @@ type reservationRecord struct {
 type unitReservations struct {
 	scsi.Reservations
 	records *sync.Map // the server's, by volume id
+	opened  sync.Once // the first Load opens the unit
 }
 
 func (k *unitReservations) recordOf(volume [16]byte) *reservationRecord {
@@ -36,7 +37,7 @@ func (k *unitReservations) Load(volume [16]byte) (scsi.ReservationState, error) 
 	r := k.recordOf(volume)
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	r.reader = k
+	k.opened.Do(func() { r.reader = k })
 	return k.Reservations.Load(volume)
 }
 

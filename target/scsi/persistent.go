@@ -84,6 +84,8 @@ type reservations struct {
 	state  ReservationState
 	broken error // why the store could not be read: no initiator may write
 
+	following bool // followRelease polls; guarded by saving
+
 	recent []*reservationChange // includes all changes that are not complete
 }
 

@@ -1,5 +1,10 @@
 package scsi
 
+import "time"
+
+// releaseInterval is how often a shared LU checks whether its reservation was released elsewhere.
+const releaseInterval = time.Second
+
 // Shared is implemented by a device that other front ends can serve at the same time, each with an
 // LU of its own.
 type Shared interface {
@@ -19,6 +24,7 @@ func (u *LU) loadReservations(store Reservations) (unobserve func()) {
 	}
 	u.pr.load(store, u.id)
 	u.set(reserved, u.pr.active())
+	u.followRelease()
 	return unobserve
 }
 
@@ -28,6 +34,7 @@ func (u *LU) Share() {
 	u.pr.saving.Lock()
 	defer u.pr.saving.Unlock()
 	u.endUnenforceable()
+	u.followRelease()
 }
 
 // Refresh loads the state that another front end may have saved. fenced reports a reservation
@@ -42,12 +49,53 @@ func (u *LU) Refresh() (fenced bool, err error) {
 	if err != nil {
 		return false, err
 	}
+	was := u.pr.state
+	u.adoptReservations(now)
+	u.followRelease()
+	return now.Type != 0 && (now.Type != was.Type || now.holder() != was.holder() || now.Generation != was.Generation), nil
+}
+
+// adoptReservations makes a loaded state valid. The caller holds pr.saving.
+func (u *LU) adoptReservations(s ReservationState) {
 	u.mu.Lock()
 	defer u.mu.Unlock()
-	was := u.pr.state
-	u.pr.state = now
+	u.pr.state = s
 	u.set(reserved, u.holder != nil || u.pr.active())
-	return now.Type != 0 && (now.Type != was.Type || now.holder() != was.holder() || now.Generation != was.Generation), nil
+}
+
+// followRelease polls the saved state while a reserved LU is shared. The holder may release the
+// reservation at another front end, which notifies no one. The caller holds pr.saving.
+func (u *LU) followRelease() {
+	shared, ok := u.dev.(Shared)
+	if !ok || u.pr.following || u.pr.state.Type == 0 || !u.pr.store.Durable() {
+		return
+	}
+	u.pr.following = true
+	go func() {
+		for {
+			select {
+			case <-u.ctx.Done():
+				return
+			case <-time.After(releaseInterval):
+			}
+			if !u.pollRelease(shared) {
+				return
+			}
+		}
+	}()
+}
+
+// pollRelease adopts a release, and reports whether one can still happen elsewhere.
+func (u *LU) pollRelease(shared Shared) bool {
+	u.pr.saving.Lock()
+	defer u.pr.saving.Unlock()
+	elsewhere := shared.UsedElsewhere() // before the load, so that the last change of another user is seen
+	now, err := u.pr.store.Load(u.pr.volume)
+	if err == nil && now.Type == 0 && u.pr.state.Type != 0 {
+		u.adoptReservations(now)
+	}
+	u.pr.following = u.pr.state.Type != 0 && (elsewhere || err != nil)
+	return u.pr.following
 }
 
 func (u *LU) refusesReservations() bool { return u.mayReserve != nil && !u.mayReserve() }
