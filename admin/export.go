@@ -8,6 +8,7 @@ import (
 	"io"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"time"
 
@@ -135,7 +136,8 @@ func exportedIDs(s *metapb.Snapshot) (id, contents stream.ID) {
 	return id, contents
 }
 
-// findBase finds a snapshot of a volume by its name, its UUID or its contents ID.
+// findBase finds a snapshot of a volume by its name, its UUID, its contents ID or its UUID in
+// exports.
 func (t *transfer) findBase(ctx context.Context, path, name string) (*metapb.Snapshot, error) {
 	reply, err := callMeta(ctx, t.Client, metapb.MetaClient.OpenSnapshot,
 		&metapb.OpenSnapshotRequest{Path: path, Name: name, ReadsParent: true, KnowsMasks: true})
@@ -144,10 +146,17 @@ func (t *transfer) findBase(ctx context.Context, path, name string) (*metapb.Sna
 		return reply.GetSnapshot(), err
 	}
 	all, listErr := callMeta(ctx, t.Client, metapb.MetaClient.ListSnapshots, &metapb.ListSnapshotsRequest{Path: path})
-	for _, s := range all.GetSnapshots() {
-		if contentsID(s) == stream.ID(id) && !s.GetDeleting() {
+	var exported []*metapb.Snapshot
+	for _, s := range slices.DeleteFunc(all.GetSnapshots(), (*metapb.Snapshot).GetDeleting) {
+		if contentsID(s) == stream.ID(id) {
 			return s, nil
 		}
+		if chosen, _ := exportedIDs(s); chosen == stream.ID(id) {
+			exported = append(exported, s)
+		}
+	}
+	if len(exported) == 1 { // a chosen UUID can have been used twice
+		return exported[0], nil
 	}
 	return nil, cmp.Or(listErr, err)
 }

@@ -142,7 +142,7 @@ func TestAChosenUUIDNamesASnapshotInExportsAndCopies(t *testing.T) {
 	one := take("one", "11111111-2222-3333-4444-555555555555")
 	writeBlock(t, c, "demo", 0, 1)
 	two := take("two", "66666666-2222-3333-4444-555555555555")
-	for _, hop := range []struct{ from, to, since string }{{"demo", "a", one.UUID}, {"demo", "b", one.Contents}, {"a", "c", "one"}} {
+	for _, hop := range []struct{ from, to, since string }{{"demo", "a", one.UUID}, {"demo", "b", one.Contents}, {"a", "c", "one"}, {"a", "d", one.UUID}} {
 		first := ok(c.Import(ctx, hop.to, exportStream(t, c, hop.from+"@one", admin.BackupOptions{}), importSmall)).Snapshot
 		if first.Name != "one" || first.Origin != one.UUID || first.Contents != one.Contents {
 			t.Errorf("%v: imported %+v", hop, first)
