@@ -29,11 +29,24 @@ func ClearingClaims(ctx context.Context, clearing bool) context.Context {
 	return context.WithValue(ctx, clearingClaimsKey{}, clearing)
 }
 
+func isClearingClaims(ctx context.Context) bool {
+	clearing, _ := ctx.Value(clearingClaimsKey{}).(bool)
+	return clearing
+}
+
 // Claims lists the claims of a volume, an NBD export or a LUN (TARGET/NUMBER), or without a name
 // all.
 func (c *Client) Claims(ctx context.Context, name string) ([]views.Claim, error) {
+	all, err := claimsOf(ctx, c, name)
+	return views.NewClaims(all), err
+}
+
+func claimsOf(ctx context.Context, c *Client, name string) ([]*metapb.Claim, error) {
 	reply, err := callMeta(ctx, c, metapb.MetaClient.ListClaims, claimsNamed(name))
-	return views.NewClaims(reply.GetClaims()), c.Explain("list claims", err)
+	if status.Code(err) == codes.Unimplemented {
+		return nil, Errorf(Refused, `the metadata servers cannot list claims; upgrade them to 0.6, or use "pstorage nbd unblock" or "pstorage iscsi lun-unblock"`)
+	}
+	return reply.GetClaims(), c.Explain("list claims", err)
 }
 
 // ClearClaims deletes the claims of a client under a name as in Claims, and returns them. The
@@ -45,11 +58,11 @@ func (c *Client) ClearClaims(ctx context.Context, name, client string) ([]views.
 	if address, err := netip.ParseAddr(client); err == nil {
 		client = address.Unmap().WithZone("").String()
 	}
-	reply, err := callMeta(ctx, c, metapb.MetaClient.ListClaims, claimsNamed(name))
+	all, err := claimsOf(ctx, c, name)
 	if err != nil {
-		return nil, c.Explain("clear claims", err)
+		return nil, err
 	}
-	all := slices.DeleteFunc(reply.GetClaims(), func(one *metapb.Claim) bool { return !strings.EqualFold(claim.Initiator(one.Client), client) })
+	all = slices.DeleteFunc(all, func(one *metapb.Claim) bool { return !strings.EqualFold(claim.Initiator(one.Client), client) })
 	if len(all) == 0 {
 		return nil, Errorf(NotFound, "client %s has no claim to %s", client, name)
 	}
@@ -133,7 +146,7 @@ func clearClaims(ctx context.Context, c *Client, all []*metapb.Claim) error {
 // invalidating runs an operation that may invalidate the requested claims. It then clears those, or
 // names their clients.
 func invalidating(ctx context.Context, c *Client, r *metapb.ListClaimsRequest, operation func() error) error {
-	clearing, _ := ctx.Value(clearingClaimsKey{}).(bool)
+	clearing := isClearingClaims(ctx)
 	before, err := findClaims(ctx, c, r, false)
 	if err == nil && clearing { // also those that an earlier operation has invalidated
 		var earlier []*metapb.Claim
@@ -160,10 +173,16 @@ func invalidating(ctx context.Context, c *Client, r *metapb.ListClaimsRequest, o
 		c.notify(Warning, `%v; check "pstorage claims list"`, err)
 	} else if !clearing {
 		warnOfClaims(c, stale)
-	} else if cleared := views.NewClaims(stale); len(cleared) > 0 {
-		c.notify(Info, "cleared the claims of %s", clientsOf(cleared))
+	} else {
+		reportCleared(c, stale)
 	}
 	return nil
+}
+
+func reportCleared(c *Client, all []*metapb.Claim) {
+	if len(all) > 0 {
+		c.notify(Info, "cleared the claims of %s", clientsOf(views.NewClaims(all)))
+	}
 }
 
 func warnOfClaims(c *Client, all []*metapb.Claim) {

@@ -90,7 +90,7 @@ func (d *PloopDisks) userOf(ctx context.Context, target string, l *targetpb.Lun)
 // PrepareRollback is CheckRollback, and then invalidates the claims to the disk's LUNs and names
 // all clients with claims. A LUN is identified by its own volume, which the rollback leaves alone.
 // The caller holds the disk's lock, which keeps front ends from opening it before the rollback is
-// complete.
+// complete. With ClearingClaims, it clears the claims instead.
 func (d *PloopDisks) PrepareRollback(ctx context.Context, disk string) error {
 	r := volumeClaims(NamespacePath(disk))
 	err := d.CheckRollback(ctx, disk)
@@ -105,6 +105,16 @@ func (d *PloopDisks) PrepareRollback(ctx context.Context, disk string) error {
 	}
 	all, err := findClaims(ctx, d.admin, r, false)
 	if err != nil {
+		return err
+	}
+	if isClearingClaims(ctx) {
+		stale, err := findClaims(ctx, d.admin, r, true)
+		if all = append(all, stale...); err == nil {
+			err = clearClaims(ctx, d.admin, all)
+		}
+		if err == nil {
+			reportCleared(d.admin, all)
+		}
 		return err
 	}
 	for _, c := range all {

@@ -37,6 +37,8 @@ func TestARollbackOfADiskInvalidatesTheClaimsToItsCurrentState(t *testing.T) {
 	check(disks.PrepareRollback(ctx, disk))
 	wantClaims(t, c, target.IQN+"/1 iqn.a current", target.IQN+"/2 iqn.a stale")
 	wantNotice(t, cluster.Notices(), "client iqn.a may still hold")
+	check(disks.PrepareRollback(admin.ClearingClaims(ctx, true), disk))
+	wantClaims(t, c, target.IQN+"/1 iqn.a current")
 
 	plan := ok(c.PlanDeleteLUN(ctx, "t", 2))
 	if !strings.HasSuffix(plan.Question(), "is kept.") {

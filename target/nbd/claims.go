@@ -93,7 +93,7 @@ func (all *claims) open(ctx context.Context, nc net.Conn, a *handshakeResult) (*
 	}
 	switch {
 	case errors.Is(err, claim.ErrOtherData) && byAddress:
-		err = fmt.Errorf("it was replaced or rolled back after a client at %[2]s wrote to it and lost its connection; "+
+		err = fmt.Errorf("it was replaced or rolled back after a client at %[2]s used it and lost its connection; "+
 			"stop that guest or client, and then run: pstorage nbd unblock %[1]s %[2]s", shell.Quote(wanted.Name), client)
 	case errors.Is(err, claim.ErrOtherData):
 		err = fmt.Errorf("it was replaced or rolled back while this process was using it; restart the guest or client, "+

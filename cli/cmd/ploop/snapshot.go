@@ -9,6 +9,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"pstorage/cli/cmdutil"
 	"pstorage/ploop"
 	"pstorage/ploop/descriptor"
 )
@@ -101,10 +102,10 @@ func (c *command) onSnapshot(name, short, done string, do func(ctx context.Conte
 
 func (c *command) rollbackCommand() *cobra.Command {
 	cmd := c.onSnapshot("snapshot-rollback", "Roll a disk back to a snapshot", "switched to",
-		func(_ context.Context, path string, id descriptor.GUID) error {
+		func(ctx context.Context, path string, id descriptor.GUID) error {
 			return c.with(path, func(t *ploop.Tree) error {
 				if id = t.Resolve(id); t.Find(id) != nil { // otherwise, Switch fails
-					if err := c.prepareRollback(path); err != nil {
+					if err := c.prepareRollback(ctx, path); err != nil {
 						return err
 					}
 				}
@@ -114,11 +115,11 @@ func (c *command) rollbackCommand() *cobra.Command {
 	cmd.Aliases = []string{"snapshot-switch"}
 	cmd.Long = `Roll a disk back to a snapshot. All changes since the most recent snapshot are lost, and the command
 does not ask for confirmation. The disk must not be mounted or in use by a client.`
-	return cmd
+	return cmdutil.WithClaimsFlag(cmd)
 }
 
 // prepareRollback invalidates the claims to a disk in a cluster. The disk is locked.
-func (c *command) prepareRollback(path string) error {
+func (c *command) prepareRollback(ctx context.Context, path string) error {
 	path, err := filepath.Abs(path)
 	if err != nil {
 		return err
@@ -127,7 +128,7 @@ func (c *command) prepareRollback(path string) error {
 	if err != nil || disks == nil {
 		return err
 	}
-	return disks.PrepareRollback(c.ctx, filepath.Join(dir, filepath.Base(path)))
+	return disks.PrepareRollback(ctx, filepath.Join(dir, filepath.Base(path)))
 }
 
 func (c *command) deleteCommand() *cobra.Command {
@@ -153,7 +154,7 @@ func (c *command) delete(ctx context.Context, path string, id descriptor.GUID) e
 			return nil
 		}
 		if id == descriptor.Top { // deleting the top is a rollback to its parent
-			if err := c.prepareRollback(path); err != nil {
+			if err := c.prepareRollback(ctx, path); err != nil {
 				return err
 			}
 		}
