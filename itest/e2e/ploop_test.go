@@ -66,10 +66,18 @@ func (l *ploopLab) servers() (all []served) {
 	return all
 }
 
-// close ends what is left, so that nobody waits for a server that does not answer.
+// abort ends the FUSE connection. That of a dead server has ended, and another test may have its number.
+func (s served) abort() error {
+	if errors.Is(syscall.Kill(s.Server, 0), syscall.ESRCH) {
+		return nil
+	}
+	return mounts.AbortConnection(strconv.Itoa(s.Connection))
+}
+
+// close aborts the remaining connections, so that no process waits for a hung server.
 func (l *ploopLab) close() {
 	for _, s := range l.servers() {
-		if err := mounts.AbortConnection(strconv.Itoa(s.Connection)); err != nil {
+		if err := s.abort(); err != nil {
 			l.t.Error(err)
 		}
 	}
@@ -83,7 +91,7 @@ func (l *ploopLab) run(script string) string {
 	l.t.Helper()
 	stuck := time.AfterFunc(30*time.Second, func() {
 		for _, s := range l.servers() {
-			_ = mounts.AbortConnection(strconv.Itoa(s.Connection))
+			_ = s.abort()
 		}
 	})
 	defer stuck.Stop()
