@@ -55,7 +55,7 @@ func (s *smartctl) ask(ctx context.Context, device string) ([]byte, error) {
 	}
 	ctx, cancel := context.WithTimeout(ctx, s.patience)
 	defer cancel()
-	cmd := exec.CommandContext(ctx, program, "--json", "--nocheck=standby", "--info", "--health", "--attributes", "--log=error", device)
+	cmd := exec.CommandContext(ctx, program, "--json", "--nocheck=standby", "--info", "--health", "--attributes", "--log=error", "--log=ssd", device)
 	out := &limitedBuffer{}
 	cmd.Stdout, cmd.SysProcAttr = out, &syscall.SysProcAttr{Setpgid: true}
 	cmd.Cancel = func() error { return syscall.Kill(-cmd.Process.Pid, syscall.SIGKILL) } // the program may be a script

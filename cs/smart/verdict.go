@@ -26,18 +26,28 @@ type output struct {
 	Status      *struct{ Passed *bool } `json:"smart_status"`
 	Temperature struct{ Current *int32 }
 
-	ATA struct{ Table []attribute } `json:"ata_smart_attributes"`
+	Family       string                           `json:"model_family"`
+	Firmware     string                           `json:"firmware_version"`
+	RotationRate int                              `json:"rotation_rate"`
+	ATA          struct{ Table []attribute }      `json:"ata_smart_attributes"`
+	Statistics   struct{ Pages []statisticsPage } `json:"ata_device_statistics"`
+	Endurance    struct {
+		Percent *uint32 `json:"current_percent"`
+	} `json:"endurance_used"` // from version 7.5
 
-	GrownDefects *uint64 `json:"scsi_grown_defect_list"`
-	SCSIErrors   map[string]struct {
+	GrownDefects   *uint64                 `json:"scsi_grown_defect_list"`
+	PendingDefects struct{ Count *uint64 } `json:"scsi_pending_defects"`
+	SCSIErrors     map[string]struct {
 		Uncorrected uint64 `json:"total_uncorrected_errors"`
 	} `json:"scsi_error_counter_log"`
 	SCSIWear *uint32 `json:"scsi_percentage_used_endurance_indicator"`
 
 	NVMe *struct {
-		Warning     uint8   `json:"critical_warning"`
-		Wear        *uint32 `json:"percentage_used"`
-		MediaErrors float64 `json:"media_errors"` // a counter of 128 bits
+		Warning        uint8   `json:"critical_warning"`
+		Wear           *uint32 `json:"percentage_used"`
+		Spare          int     `json:"available_spare"`
+		SpareThreshold int     `json:"available_spare_threshold"`
+		MediaErrors    float64 `json:"media_errors"` // a counter of 128 bits
 	} `json:"nvme_smart_health_information_log"`
 }
 
@@ -45,7 +55,8 @@ type output struct {
 type attribute struct {
 	ID         int
 	Name       string
-	WhenFailed string `json:"when_failed"`
+	Value      *uint32 // normalized; nil: the attribute has none
+	WhenFailed string  `json:"when_failed"`
 	Flags      struct{ Prefailure bool }
 	Raw        struct{ String string }
 }
@@ -75,6 +86,14 @@ func judge(text []byte) (result, error) {
 	v.ata(&o)
 	v.scsi(&o)
 	v.nvme(&o)
+	switch {
+	case o.NVMe != nil:
+		v.wear(o.NVMe.Wear)
+	case o.SCSIWear != nil:
+		v.wear(o.SCSIWear)
+	default:
+		v.ataWear(&o)
+	}
 	if v.State == metapb.Smart_UNKNOWN {
 		return r, o.reason()
 	}
@@ -105,12 +124,6 @@ func (v verdict) count(name string, n uint64) {
 		v.find(metapb.Smart_WARN, "1 %s", strings.TrimSuffix(words, "s"))
 	} else if n > 1 {
 		v.find(metapb.Smart_WARN, "%d %s", n, words)
-	}
-}
-
-func (v verdict) wear(percent *uint32) {
-	if v.Wear = percent; v.GetWear() >= 100 {
-		v.find(metapb.Smart_WARN, "%d%% of the rated endurance is used", v.GetWear())
 	}
 }
 
@@ -156,8 +169,8 @@ func (v verdict) scsi(o *output) {
 		}
 		v.count("uncorrected_errors", n)
 	}
-	if o.SCSIWear != nil {
-		v.wear(o.SCSIWear)
+	if n := o.PendingDefects.Count; n != nil {
+		v.count("pending_sectors", *n)
 	}
 }
 
@@ -186,5 +199,5 @@ func (v verdict) nvme(o *output) {
 		}
 	}
 	v.count("media_errors", uint64(min(max(o.NVMe.MediaErrors, 0), 1<<63)))
-	v.wear(o.NVMe.Wear)
+	v.spares(o.NVMe.Spare, o.NVMe.SpareThreshold)
 }
