@@ -35,6 +35,8 @@ type Options struct {
 	// Hosts puts the daemons on separate hosts. Those that no host lists run on the first one. Without
 	// hosts, all run on this machine's loopback.
 	Hosts []Host
+	// Layout is the network between the hosts; zero: the plain one.
+	Layout hosts.Layout
 	// Place replaces Hosts for daemons that share a host, but need their own addresses or relays.
 	Place func(name string) Place
 }

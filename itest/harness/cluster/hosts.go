@@ -40,7 +40,7 @@ func (c *Cluster) connect() (err error) {
 	if len(c.options.Hosts) == 0 || c.options.Hosts[0].On != nil {
 		return nil
 	}
-	if c.Net, err = hosts.New(len(c.options.Hosts)); err != nil {
+	if c.Net, err = c.options.Layout.New(len(c.options.Hosts)); err != nil {
 		return err
 	}
 	c.options.Hosts = slices.Clone(c.options.Hosts)

@@ -5,8 +5,9 @@
 //
 // Invariant: the package does not touch the machine's own network, and leaves nothing behind. The
 // namespaces have no names: each exists as long as this process has it open, or a process runs in
-// it. Host i has the address 10.77.0.(i+1) and is joined by a veth pair to a bridge in a namespace
-// of its own, where nftables drops frames and tbf slows them down.
+// it. In the plain layout, host i has the address 10.77.0.(i+1) and is joined by a veth pair to a
+// bridge in a namespace of its own, where nftables drops frames and tbf slows them down. Every cable
+// of the other layouts passes through that namespace too.
 //
 // No goroutine outlives a call. There are no locks: only one goroutine at a time may use a Net.
 package hosts
@@ -18,6 +19,7 @@ import (
 	"os"
 	"os/exec"
 	"runtime"
+	"slices"
 	"strings"
 	"time"
 
@@ -27,39 +29,51 @@ import (
 // ErrUnable: network namespaces cannot be created on this machine.
 var ErrUnable = errors.New("network namespaces cannot be made here (they need root, and the programs nsenter, ip, nft, tc)")
 
-// maxHosts is the number of addresses.
-const maxHosts = 200
-
 // commandTimeout bounds each call of ip, nft and tc.
 const commandTimeout = 10 * time.Second
 
 // Net is a number of hosts on a switch.
 type Net struct {
-	hosts []*Host
-	hub   space
+	layout  Layout
+	hosts   []*Host
+	clients []*Host
+	hub     space
 }
 
-// Host is a namespace with one network card.
+// Host is a namespace with network cards.
 type Host struct {
 	space
 	net   *Net
 	index int
+
+	address   string
+	cables    []Cable
+	bridge    string     // for guests; empty: it has none
+	addresses []assigned // in the order in which they were added
+	later     []assigned // for AddAddresses
+	routes    []string   // arguments of "ip route replace"
 }
 
 // space is a network namespace. The open file keeps it in existence.
 type space struct{ file *os.File }
 
-// New creates n hosts, all connected.
-func New(n int) (_ *Net, err error) {
-	if n < 1 || n > maxHosts {
-		return nil, fmt.Errorf("%d hosts: must be 1 to %d", n, maxHosts)
+// New creates n hosts in the plain layout.
+func New(n int) (*Net, error) { return Plain.New(n) }
+
+// New creates n hosts, all connected. The zero Layout is Plain.
+func (l Layout) New(n int) (_ *Net, err error) {
+	if l.wire == nil {
+		l = Plain
+	}
+	if n < 1 || n > l.maxHosts {
+		return nil, fmt.Errorf("%d hosts: must be 1 to %d", n, l.maxHosts)
 	}
 	for _, program := range []string{"nsenter", "ip", "nft", "tc"} {
 		if _, err := exec.LookPath(program); err != nil {
 			return nil, fmt.Errorf("%w: %w", ErrUnable, err)
 		}
 	}
-	net := &Net{}
+	net := &Net{layout: l}
 	defer func() {
 		if err != nil {
 			net.Close()
@@ -78,7 +92,14 @@ func New(n int) (_ *Net, err error) {
 		return nil, err
 	}
 	for i := range n {
-		if err := net.plug(i); err != nil {
+		h, err := net.newHost(i)
+		if err != nil {
+			return nil, err
+		}
+		net.hosts = append(net.hosts, h)
+	}
+	for i, h := range net.hosts {
+		if err := h.connect(l.wire); err != nil {
 			return nil, fmt.Errorf("host %d: %w", i, err)
 		}
 	}
@@ -151,28 +172,16 @@ func (s space) run(command ...string) error {
 	return nil
 }
 
-// plug creates host i and connects it.
-func (n *Net) plug(i int) error {
+func (n *Net) newHost(index int) (*Host, error) {
 	s, err := newSpace()
-	if err != nil {
-		return err
-	}
-	h := &Host{space: s, net: n, index: i}
-	n.hosts = append(n.hosts, h)
-	return errors.Join(
-		n.hub.run("ip", "link", "add", h.port(), "type", "veth", "peer", "name", "eth0", "netns", s.path()),
-		n.hub.run("ip", "link", "set", h.port(), "master", "hub", "up"),
-		s.run("ip", "link", "set", "lo", "up"),
-		s.run("ip", "addr", "add", h.Address()+"/24", "dev", "eth0"),
-		s.run("ip", "link", "set", "eth0", "up"),
-	)
+	return &Host{space: s, net: n, index: index}, err
 }
 
 // port returns the host's port on the switch.
 func (h *Host) port() string { return fmt.Sprintf("port%d", h.index) }
 
-// Address returns the host's IP address.
-func (h *Host) Address() string { return fmt.Sprintf("10.77.0.%d", h.index+1) }
+// Address returns the host's IP address for the cluster's own traffic.
+func (h *Host) Address() string { return h.address }
 
 // Host returns host i.
 func (n *Net) Host(i int) *Host { return n.hosts[i] }
@@ -182,7 +191,7 @@ func (n *Net) Len() int { return len(n.hosts) }
 
 // Close closes the namespaces. One in which processes run goes away with the last of them.
 func (n *Net) Close() {
-	for _, h := range n.hosts {
+	for _, h := range slices.Concat(n.hosts, n.clients) {
 		h.file.Close()
 	}
 	if n.hub.file != nil {
