@@ -164,6 +164,7 @@ var operations = map[string]operation{
 	"shaman get-roles":      {owed, at("getHost")},
 	"shaman get-config":     {at("/settings"), owed},
 	"shaman set-config":     {at("set-parameter"), owed},
+	"disk acknowledge":      {at("acknowledge-disk"), at("acknowledgeDisk")},
 	"disk list":             {at("/"), at("getStatus")},
 	"rm-cs":                 {at("release"), owed},
 	"rm-mds":                {at("remove-mds"), owed},

@@ -139,7 +139,8 @@ var callTable = byMethod(map[string]map[string]callRow{
 		"Attend": {runsDaemons, report, noReplay, noEvent, unchecked},
 	},
 	metapb.Disks_ServiceDesc.ServiceName: {
-		"ReportDisks": {runsDaemons, report, noReplay, noEvent, unchecked},
+		"AcknowledgeDisk": {mayChange, converges, storedReply, logs(acknowledgeDiskEvent), unchecked},
+		"ReportDisks":     {runsDaemons, report, noReplay, noEvent, unchecked},
 	},
 	metapb.Events_ServiceDesc.ServiceName: {
 		"ListEvents": reads(mayLook),

@@ -29,7 +29,7 @@ func (s *Server) registerServices() {
 	route(s, metapb.ChunkServers_ServiceDesc, func(l *leading) metapb.ChunkServersServer { return chunkServersService{l} })
 	route(s, metapb.Console_ServiceDesc, func(l *leading) metapb.ConsoleServer { return consoleService{l.Leader, s} }, "MakeLink")
 	route(s, metapb.Daemons_ServiceDesc, func(l *leading) metapb.DaemonsServer { return daemonsService{leader: l.Leader, server: s} }, "Report")
-	route(s, metapb.Disks_ServiceDesc, func(l *leading) metapb.DisksServer { return l.Leader })
+	route(s, metapb.Disks_ServiceDesc, func(l *leading) metapb.DisksServer { return leader.Disks(l.Leader) })
 	route(s, metapb.Events_ServiceDesc, func(l *leading) metapb.EventsServer { return l.Leader })
 	route(s, metapb.Files_ServiceDesc, func(l *leading) metapb.FilesServer { return l.Leader })
 	route(s, metapb.History_ServiceDesc, func(l *leading) metapb.HistoryServer { return l.Leader })

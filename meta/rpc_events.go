@@ -352,3 +352,7 @@ func setLicenseEvent(_ *Server, in *metapb.SetLicenseRequest) events.Event {
 	}
 	return event("license-changed", "the license was removed")
 }
+
+func acknowledgeDiskEvent(_ *Server, in *metapb.AcknowledgeDiskRequest) events.Event {
+	return event("disk-acknowledged", "the S.M.A.R.T. warning was acknowledged", in.Host+":"+in.Disk)
+}

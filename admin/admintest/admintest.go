@@ -3,6 +3,7 @@ package admintest
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"maps"
 	"slices"
@@ -17,6 +18,7 @@ import (
 	"pstorage/itest/harness/inprocess"
 	"pstorage/meta"
 	"pstorage/meta/client"
+	"pstorage/meta/metapb"
 	"pstorage/meta/mirrorpb"
 )
 
@@ -127,4 +129,24 @@ func (c *Cluster) Notices() []string {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	return slices.Clone(c.notices)
+}
+
+// ReportWornDisk reports that the disk sda of a host has a S.M.A.R.T. warning, and waits until the
+// cluster lists it.
+func (c *Cluster) ReportWornDisk(host string) {
+	c.t.Helper()
+	eventually.Succeeds(c.t, time.Minute, func() error {
+		return c.Admin.Call(c.t.Context(), func(ctx context.Context, conn *admin.Conn) error {
+			smart := &metapb.Smart{State: metapb.Smart_WARN, Findings: []string{"95% of the rated endurance is used"}, CheckedUnix: 1}
+			_, err := metapb.NewDisksClient(conn.Client).ReportDisks(ctx, &metapb.ReportDisksRequest{Host: host, Disks: []*metapb.Disk{{Name: "sda", Smart: smart}}})
+			if err != nil {
+				return err
+			}
+			status, err := conn.Meta.Status(ctx, &metapb.StatusRequest{Clients: true})
+			if err == nil && len(status.Disks) == 0 {
+				err = errors.New("the disk is not listed yet")
+			}
+			return err
+		})
+	})
 }

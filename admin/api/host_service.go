@@ -77,3 +77,11 @@ func (c *caller) hostChanged(ctx context.Context, plan *admin.HostPlan, err erro
 	h, err := c.hostStatus(ctx, plan.Host.ID, plan.Warnings)
 	return &located[HostStatus]{location("hosts", plan.Host.ID) + "/status", h.Body}, err
 }
+
+func (c *caller) acknowledgeDisk(ctx context.Context, in *struct {
+	Host string `path:"host" doc:"The host's name."`
+	Disk string `path:"disk" doc:"The device name or the serial number."`
+}) (*reply[views.Disk], error) {
+	d, err := admin.AcknowledgeDisk(ctx, c.admin, in.Host+":"+in.Disk)
+	return &reply[views.Disk]{d}, err
+}

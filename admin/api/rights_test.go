@@ -132,6 +132,7 @@ var tour = []step{
 	{"GET /hosts", "VPA", 200, `"chunk_servers":[{`, ""},
 	{"GET /hosts/$H", "VPA", 200, `"high_availability":{"id":"$H"`, ""},
 	{"POST /hosts/$H/drain", "A", 202, `"high_availability"`, ""},
+	{"POST /hosts/worn/disks/sda/acknowledge", "A", 200, `"acknowledged":true`, ""},
 	{"POST /hosts/$H/undrain", "A", 200, `"high_availability"`, ""},
 	{"GET /hosts/$H/status", "VPA", 200, `"daemon":"targetd"`, ""},
 	{"PUT /hosts/$H/maintenance?force=true", "A", 202, `"state":"maintenance"`, ""},
@@ -219,6 +220,7 @@ func TestEveryRouteAgainstEveryRoleAndAnOutsider(t *testing.T) {
 			root.do(`POST /volumes {"name":"anchor","size":512}`)
 			ok(s.Admin.JoinHA(t.Context(), admin.JoinHAOptions{})) // makes the host known without a target daemon
 			s.Register("nas", "secret")
+			s.ReportWornDisk("worn")
 			for _, volume := range []string{"old", "refused"} {
 				for _, client := range []string{"10.0.0.7", "10.0.0.8"} {
 					ok(ok(s.Dial()).Meta.BindNbdClient(t.Context(), &metapb.NbdBinding{Export: "hidden/v", Client: client, Volume: volume, Owner: 1}))

@@ -97,6 +97,8 @@ func routes() []route {
 		{"DELETE /hosts/{host}/maintenance", "endMaintenance", clusterAdmins, 202, "Return a host to service", by((*caller).endMaintenance)},
 		{"PUT /hosts/{host}/removal", "removeHost", clusterAdmins, 202, "Remove a host permanently", by((*caller).removeHost)},
 		{"DELETE /hosts/{host}/removal", "cancelHostRemoval", clusterAdmins, 200, "Cancel the removal of a host", by((*caller).cancelHostRemoval)},
+		{"POST /hosts/{host}/disks/{disk}/acknowledge", "acknowledgeDisk", clusterAdmins, 200, "Accept a disk's S.M.A.R.T. warning",
+			by((*caller).acknowledgeDisk)},
 
 		{"GET /tasks", "listTasks", viewers, 200, "List tasks, the oldest first", by((*caller).listTasks)},
 		{"GET /tasks/{task}", "getTask", viewers, 200, "Get a task", by((*caller).getTask)},

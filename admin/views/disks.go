@@ -41,6 +41,8 @@ type Smart struct {
 	Celsius   *int32            `json:"celsius,omitempty"`
 	Wear      *uint32           `json:"wear_percent,omitempty"`
 	Defects   map[string]uint64 `json:"defects,omitempty"`
+	// Acknowledged is set while the findings are no worse than an administrator has accepted.
+	Acknowledged bool `json:"acknowledged,omitempty"`
 }
 
 // DiskTraffic is what a disk did over the last 20 s.
@@ -51,12 +53,13 @@ type DiskTraffic struct {
 	Busy      float64 `json:"busy"` // share of the time, between 0 and 1
 }
 
-func newDisk(d *metapb.Disk) Disk {
+// NewDisk returns the view of a disk.
+func NewDisk(d *metapb.Disk) Disk {
 	s := cmp.Or(d.GetSmart(), &metapb.Smart{})
 	view := Disk{Name: d.GetName(), Host: d.GetHost(), Model: d.GetModel(), Serial: d.GetSerial(),
 		Capacity: d.GetCapacity(), Slow: d.GetSlow(),
 		Smart: Smart{strings.ToLower(s.State.String()), append([]string{}, s.Findings...), s.Error,
-			s.CheckedUnix, Time(s.CheckedUnix), s.Celsius, s.Wear, s.Defects}}
+			s.CheckedUnix, Time(s.CheckedUnix), s.Celsius, s.Wear, s.Defects, d.GetAcknowledged()}}
 	view.Uses = Map(d.GetUses(), func(u *metapb.DiskUse) DiskUse { return DiskUse{u.GetKind(), u.GetServer(), u.GetEncryption()} })
 	if t := d.GetTraffic(); t != nil {
 		view.Traffic = &DiskTraffic{round(t.GetTransfers()), t.GetBytes(), float64(t.GetLatencyUs()) / 1e6, round(t.GetBusy())}
@@ -64,8 +67,15 @@ func newDisk(d *metapb.Disk) Disk {
 	return view
 }
 
-// Warns reports whether SMART predicts a failure, or warns of one.
-func (d Disk) Warns() bool { return d.Smart.State == "warn" || d.Smart.State == "failing" }
+// Warns reports whether SMART predicts a failure, or has a warning that is not acknowledged.
+func (d Disk) Warns() bool {
+	return d.Smart.State == "warn" && !d.Smart.Acknowledged || d.Smart.State == "failing"
+}
+
+// Acknowledgment describes the result of acknowledging the disk's warning.
+func (d Disk) Acknowledgment() string {
+	return "acknowledged the warning of disk " + d.Host + ":" + d.Name + ": " + strings.Join(d.Smart.Findings, ", ")
+}
 
 // State returns the word for the whole cluster: its health, or "SMART warning" if nothing graver is
 // the matter.

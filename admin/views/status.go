@@ -113,7 +113,7 @@ func NewStatus(s *metapb.StatusReply) Status {
 	view.Trash, view.Packing = newTrashTotals(s), NewPacking(s.GetPacking())
 	view.Events = NewEvents(s.GetEvents())
 	view.License = NewLicense(s.GetLicense())
-	view.Disks = Map(s.GetDisks(), newDisk)
+	view.Disks = Map(s.GetDisks(), NewDisk)
 	view.Networks = Map(s.GetNetworks(), newNetwork)
 	view.Protection = newProtection(s.GetProtection())
 	for _, server := range view.CS {

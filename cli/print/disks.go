@@ -46,6 +46,8 @@ func smartCell(d views.Disk) Cell {
 	switch {
 	case d.Warns():
 		return Cell{"Warn", float64(diskLevel(d))}
+	case d.Smart.Acknowledged:
+		return label("Acked")
 	case d.Smart.State == "ok":
 		return label("OK")
 	}

@@ -125,7 +125,9 @@ groups:
     rules:
       # The range keeps the alert firing while a new leader collects the disk reports.
       - alert: PstorageDiskDying
-        expr: max by (job, host, disk, serial) (max_over_time(pstorage_disk_smart_state{state=~"warn|failing"}[5m])) == 1
+        expr: >-
+          max by (job, host, disk, serial) (max_over_time(pstorage_disk_smart_state{state=~"warn|failing"}[5m])) == 1
+          unless on (job, host, disk, serial) last_over_time(pstorage_disk_smart_acknowledged[5m]) == 1
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.job }}: disk {{ $labels.disk }} on {{ $labels.host }} (serial {{ $labels.serial }}) has a S.M.A.R.T. warning"

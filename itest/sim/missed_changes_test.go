@@ -206,7 +206,7 @@ var otherCommands = map[string]string{
 		record_sample change_peer set_license set_console_account delete_console_account set_absences forget_hosts name_member set_password
 		set_backup_repository delete_backup_repository set_backup_schedule delete_backup_schedule run_backup_schedule record_backups
 		record_prune create_api_token revoke_api_token claim_key complete_key set_tenant_limits record_disk_key set_votes set_shutdown
-		set_lun set_host_group delete_host_group bind_nbd_client unbind_nbd_client`,
+		set_disk_warning set_lun set_host_group delete_host_group bind_nbd_client unbind_nbd_client`,
 }
 
 // The fields of Command are the rows of the state machine's table (TestEveryCommandHasAnExecutor).

@@ -120,9 +120,10 @@ var executors = map[protoreflect.Name]executor{
 	"name_member":  does((*txn).nameMember),
 	"set_password": does((*txn).setPassword),
 
-	"record_disk_key": tableDoes(diskKeyList.record),
-	"set_votes":       tableDoes(voteRecord.set),
-	"set_shutdown":    tableDoes(shutdownRecord.set),
+	"record_disk_key":  tableDoes(diskKeyList.record),
+	"set_disk_warning": tableDoes(diskWarningTable.set),
+	"set_votes":        tableDoes(voteRecord.set),
+	"set_shutdown":     tableDoes(shutdownRecord.set),
 
 	// Backups.
 	"set_backup_repository":    tableDoes(repositoryTable.set),

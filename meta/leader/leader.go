@@ -126,7 +126,6 @@ type Leader struct {
 	metapb.UnimplementedFilesServer
 	metapb.UnimplementedChunkServersServer
 	metapb.UnimplementedConsoleServer
-	metapb.UnimplementedDisksServer
 	metapb.UnimplementedEventsServer
 	metapb.UnimplementedHistoryServer
 	metapb.UnimplementedLicensesServer

@@ -31,6 +31,9 @@ func (l *Leader) Collect(ch chan<- prometheus.Metric) {
 		l.packing.Collect(v, ch)
 		l.losses.Collect(v, ch)
 		review.Collect(v, ch)
+		for _, d := range l.disks.Describe(v) {
+			status.Gauges(ch).Disk(d)
+		}
 		return nil
 	})
 	if err != nil {
@@ -38,9 +41,6 @@ func (l *Leader) Collect(ch chan<- prometheus.Metric) {
 	}
 	if reply, err := l.Status(l.alive, &metapb.StatusRequest{}); err == nil {
 		status.Gauges(ch).Status(reply)
-	}
-	for _, d := range l.disks.List() {
-		status.Gauges(ch).Disk(d)
 	}
 	l.recovery.Collect(ch)
 	l.scrub.Collect(ch)

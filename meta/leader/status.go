@@ -27,7 +27,7 @@ func (l *Leader) Status(_ context.Context, in *metapb.StatusRequest) (*metapb.St
 		out.Packing, out.LostBlocks = l.packing.Total(v), l.losses.Total(v)
 		out.License, out.Networks = l.describeLicense(v), l.networks(v).message()
 		if in.GetClients() {
-			out.Disks = l.disks.List()
+			out.Disks = l.disks.Describe(v)
 		}
 		if in.GetEvents() > 0 {
 			out.Events = events.List(v, &metapb.ListEventsRequest{Limit: in.Events}).Events

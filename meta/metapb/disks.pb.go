@@ -72,7 +72,59 @@ func (x Smart_State) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use Smart_State.Descriptor instead.
 func (Smart_State) EnumDescriptor() ([]byte, []int) {
-	return file_meta_metapb_disks_proto_rawDescGZIP(), []int{5, 0}
+	return file_meta_metapb_disks_proto_rawDescGZIP(), []int{6, 0}
+}
+
+type AcknowledgeDiskRequest struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Host          string                 `protobuf:"bytes,1,opt,name=host,proto3" json:"host,omitempty"`
+	Disk          string                 `protobuf:"bytes,2,opt,name=disk,proto3" json:"disk,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *AcknowledgeDiskRequest) Reset() {
+	*x = AcknowledgeDiskRequest{}
+	mi := &file_meta_metapb_disks_proto_msgTypes[0]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *AcknowledgeDiskRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*AcknowledgeDiskRequest) ProtoMessage() {}
+
+func (x *AcknowledgeDiskRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_meta_metapb_disks_proto_msgTypes[0]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use AcknowledgeDiskRequest.ProtoReflect.Descriptor instead.
+func (*AcknowledgeDiskRequest) Descriptor() ([]byte, []int) {
+	return file_meta_metapb_disks_proto_rawDescGZIP(), []int{0}
+}
+
+func (x *AcknowledgeDiskRequest) GetHost() string {
+	if x != nil {
+		return x.Host
+	}
+	return ""
+}
+
+func (x *AcknowledgeDiskRequest) GetDisk() string {
+	if x != nil {
+		return x.Disk
+	}
+	return ""
 }
 
 // A report replaces the one before of the same host and daemon.
@@ -89,7 +141,7 @@ type ReportDisksRequest struct {
 
 func (x *ReportDisksRequest) Reset() {
 	*x = ReportDisksRequest{}
-	mi := &file_meta_metapb_disks_proto_msgTypes[0]
+	mi := &file_meta_metapb_disks_proto_msgTypes[1]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -101,7 +153,7 @@ func (x *ReportDisksRequest) String() string {
 func (*ReportDisksRequest) ProtoMessage() {}
 
 func (x *ReportDisksRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_metapb_disks_proto_msgTypes[0]
+	mi := &file_meta_metapb_disks_proto_msgTypes[1]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -114,7 +166,7 @@ func (x *ReportDisksRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReportDisksRequest.ProtoReflect.Descriptor instead.
 func (*ReportDisksRequest) Descriptor() ([]byte, []int) {
-	return file_meta_metapb_disks_proto_rawDescGZIP(), []int{0}
+	return file_meta_metapb_disks_proto_rawDescGZIP(), []int{1}
 }
 
 func (x *ReportDisksRequest) GetHost() string {
@@ -164,7 +216,7 @@ type UnmountedDisk struct {
 
 func (x *UnmountedDisk) Reset() {
 	*x = UnmountedDisk{}
-	mi := &file_meta_metapb_disks_proto_msgTypes[1]
+	mi := &file_meta_metapb_disks_proto_msgTypes[2]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -176,7 +228,7 @@ func (x *UnmountedDisk) String() string {
 func (*UnmountedDisk) ProtoMessage() {}
 
 func (x *UnmountedDisk) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_metapb_disks_proto_msgTypes[1]
+	mi := &file_meta_metapb_disks_proto_msgTypes[2]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -189,7 +241,7 @@ func (x *UnmountedDisk) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UnmountedDisk.ProtoReflect.Descriptor instead.
 func (*UnmountedDisk) Descriptor() ([]byte, []int) {
-	return file_meta_metapb_disks_proto_rawDescGZIP(), []int{1}
+	return file_meta_metapb_disks_proto_rawDescGZIP(), []int{2}
 }
 
 func (x *UnmountedDisk) GetMount() string {
@@ -221,7 +273,7 @@ type ReportDisksReply struct {
 
 func (x *ReportDisksReply) Reset() {
 	*x = ReportDisksReply{}
-	mi := &file_meta_metapb_disks_proto_msgTypes[2]
+	mi := &file_meta_metapb_disks_proto_msgTypes[3]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -233,7 +285,7 @@ func (x *ReportDisksReply) String() string {
 func (*ReportDisksReply) ProtoMessage() {}
 
 func (x *ReportDisksReply) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_metapb_disks_proto_msgTypes[2]
+	mi := &file_meta_metapb_disks_proto_msgTypes[3]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -246,7 +298,7 @@ func (x *ReportDisksReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReportDisksReply.ProtoReflect.Descriptor instead.
 func (*ReportDisksReply) Descriptor() ([]byte, []int) {
-	return file_meta_metapb_disks_proto_rawDescGZIP(), []int{2}
+	return file_meta_metapb_disks_proto_rawDescGZIP(), []int{3}
 }
 
 // Disk is a whole device, below all partitions, volume managers and arrays.
@@ -261,14 +313,15 @@ type Disk struct {
 	Traffic  *DiskTraffic           `protobuf:"bytes,7,opt,name=traffic,proto3" json:"traffic,omitempty"`    // absent: not measured, or its daemons are silent
 	// Set by the leader:
 	Host          string `protobuf:"bytes,8,opt,name=host,proto3" json:"host,omitempty"`
-	Slow          bool   `protobuf:"varint,9,opt,name=slow,proto3" json:"slow,omitempty"` // much slower than its equals
+	Slow          bool   `protobuf:"varint,9,opt,name=slow,proto3" json:"slow,omitempty"`                   // much slower than its equals
+	Acknowledged  bool   `protobuf:"varint,800,opt,name=acknowledged,proto3" json:"acknowledged,omitempty"` // an administrator has accepted all of its S.M.A.R.T. findings
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *Disk) Reset() {
 	*x = Disk{}
-	mi := &file_meta_metapb_disks_proto_msgTypes[3]
+	mi := &file_meta_metapb_disks_proto_msgTypes[4]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -280,7 +333,7 @@ func (x *Disk) String() string {
 func (*Disk) ProtoMessage() {}
 
 func (x *Disk) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_metapb_disks_proto_msgTypes[3]
+	mi := &file_meta_metapb_disks_proto_msgTypes[4]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -293,7 +346,7 @@ func (x *Disk) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Disk.ProtoReflect.Descriptor instead.
 func (*Disk) Descriptor() ([]byte, []int) {
-	return file_meta_metapb_disks_proto_rawDescGZIP(), []int{3}
+	return file_meta_metapb_disks_proto_rawDescGZIP(), []int{4}
 }
 
 func (x *Disk) GetName() string {
@@ -359,6 +412,13 @@ func (x *Disk) GetSlow() bool {
 	return false
 }
 
+func (x *Disk) GetAcknowledged() bool {
+	if x != nil {
+		return x.Acknowledged
+	}
+	return false
+}
+
 type DiskUse struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Kind          string                 `protobuf:"bytes,1,opt,name=kind,proto3" json:"kind,omitempty"`             // "chunks", "journal", "metadata", "cache"
@@ -370,7 +430,7 @@ type DiskUse struct {
 
 func (x *DiskUse) Reset() {
 	*x = DiskUse{}
-	mi := &file_meta_metapb_disks_proto_msgTypes[4]
+	mi := &file_meta_metapb_disks_proto_msgTypes[5]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -382,7 +442,7 @@ func (x *DiskUse) String() string {
 func (*DiskUse) ProtoMessage() {}
 
 func (x *DiskUse) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_metapb_disks_proto_msgTypes[4]
+	mi := &file_meta_metapb_disks_proto_msgTypes[5]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -395,7 +455,7 @@ func (x *DiskUse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DiskUse.ProtoReflect.Descriptor instead.
 func (*DiskUse) Descriptor() ([]byte, []int) {
-	return file_meta_metapb_disks_proto_rawDescGZIP(), []int{4}
+	return file_meta_metapb_disks_proto_rawDescGZIP(), []int{5}
 }
 
 func (x *DiskUse) GetKind() string {
@@ -436,7 +496,7 @@ type Smart struct {
 
 func (x *Smart) Reset() {
 	*x = Smart{}
-	mi := &file_meta_metapb_disks_proto_msgTypes[5]
+	mi := &file_meta_metapb_disks_proto_msgTypes[6]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -448,7 +508,7 @@ func (x *Smart) String() string {
 func (*Smart) ProtoMessage() {}
 
 func (x *Smart) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_metapb_disks_proto_msgTypes[5]
+	mi := &file_meta_metapb_disks_proto_msgTypes[6]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -461,7 +521,7 @@ func (x *Smart) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Smart.ProtoReflect.Descriptor instead.
 func (*Smart) Descriptor() ([]byte, []int) {
-	return file_meta_metapb_disks_proto_rawDescGZIP(), []int{5}
+	return file_meta_metapb_disks_proto_rawDescGZIP(), []int{6}
 }
 
 func (x *Smart) GetState() Smart_State {
@@ -533,7 +593,7 @@ type DiskTraffic struct {
 
 func (x *DiskTraffic) Reset() {
 	*x = DiskTraffic{}
-	mi := &file_meta_metapb_disks_proto_msgTypes[6]
+	mi := &file_meta_metapb_disks_proto_msgTypes[7]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -545,7 +605,7 @@ func (x *DiskTraffic) String() string {
 func (*DiskTraffic) ProtoMessage() {}
 
 func (x *DiskTraffic) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_metapb_disks_proto_msgTypes[6]
+	mi := &file_meta_metapb_disks_proto_msgTypes[7]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -558,7 +618,7 @@ func (x *DiskTraffic) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DiskTraffic.ProtoReflect.Descriptor instead.
 func (*DiskTraffic) Descriptor() ([]byte, []int) {
-	return file_meta_metapb_disks_proto_rawDescGZIP(), []int{6}
+	return file_meta_metapb_disks_proto_rawDescGZIP(), []int{7}
 }
 
 func (x *DiskTraffic) GetTransfers() float32 {
@@ -593,7 +653,10 @@ var File_meta_metapb_disks_proto protoreflect.FileDescriptor
 
 const file_meta_metapb_disks_proto_rawDesc = "" +
 	"\n" +
-	"\x17meta/metapb/disks.proto\x12\x10pstorage.meta.v1\"\xe4\x01\n" +
+	"\x17meta/metapb/disks.proto\x12\x10pstorage.meta.v1\"@\n" +
+	"\x16AcknowledgeDiskRequest\x12\x12\n" +
+	"\x04host\x18\x01 \x01(\tR\x04host\x12\x12\n" +
+	"\x04disk\x18\x02 \x01(\tR\x04disk\"\xe4\x01\n" +
 	"\x12ReportDisksRequest\x12\x12\n" +
 	"\x04host\x18\x01 \x01(\tR\x04host\x12\x16\n" +
 	"\x06daemon\x18\x02 \x01(\tR\x06daemon\x12,\n" +
@@ -604,7 +667,7 @@ const file_meta_metapb_disks_proto_rawDesc = "" +
 	"\x05mount\x18\x01 \x01(\tR\x05mount\x12\x16\n" +
 	"\x06reason\x18\x02 \x01(\tR\x06reason\x12-\n" +
 	"\x04uses\x18\x03 \x03(\v2\x19.pstorage.meta.v1.DiskUseR\x04uses\"\x12\n" +
-	"\x10ReportDisksReply\"\xa3\x02\n" +
+	"\x10ReportDisksReply\"\xc8\x02\n" +
 	"\x04Disk\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x14\n" +
 	"\x05model\x18\x02 \x01(\tR\x05model\x12\x16\n" +
@@ -614,7 +677,8 @@ const file_meta_metapb_disks_proto_rawDesc = "" +
 	"\x05smart\x18\x06 \x01(\v2\x17.pstorage.meta.v1.SmartR\x05smart\x127\n" +
 	"\atraffic\x18\a \x01(\v2\x1d.pstorage.meta.v1.DiskTrafficR\atraffic\x12\x12\n" +
 	"\x04host\x18\b \x01(\tR\x04host\x12\x12\n" +
-	"\x04slow\x18\t \x01(\bR\x04slow\"U\n" +
+	"\x04slow\x18\t \x01(\bR\x04slow\x12#\n" +
+	"\facknowledged\x18\xa0\x06 \x01(\bR\facknowledged\"U\n" +
 	"\aDiskUse\x12\x12\n" +
 	"\x04kind\x18\x01 \x01(\tR\x04kind\x12\x16\n" +
 	"\x06server\x18\x02 \x01(\x04R\x06server\x12\x1e\n" +
@@ -646,9 +710,10 @@ const file_meta_metapb_disks_proto_rawDesc = "" +
 	"\x05bytes\x18\x02 \x01(\x04R\x05bytes\x12\x1d\n" +
 	"\n" +
 	"latency_us\x18\x03 \x01(\rR\tlatencyUs\x12\x12\n" +
-	"\x04busy\x18\x04 \x01(\x02R\x04busy2`\n" +
+	"\x04busy\x18\x04 \x01(\x02R\x04busy2\xb5\x01\n" +
 	"\x05Disks\x12W\n" +
-	"\vReportDisks\x12$.pstorage.meta.v1.ReportDisksRequest\x1a\".pstorage.meta.v1.ReportDisksReplyB\x16Z\x14pstorage/meta/metapbb\x06proto3"
+	"\vReportDisks\x12$.pstorage.meta.v1.ReportDisksRequest\x1a\".pstorage.meta.v1.ReportDisksReply\x12S\n" +
+	"\x0fAcknowledgeDisk\x12(.pstorage.meta.v1.AcknowledgeDiskRequest\x1a\x16.pstorage.meta.v1.DiskB\x16Z\x14pstorage/meta/metapbb\x06proto3"
 
 var (
 	file_meta_metapb_disks_proto_rawDescOnce sync.Once
@@ -663,32 +728,35 @@ func file_meta_metapb_disks_proto_rawDescGZIP() []byte {
 }
 
 var file_meta_metapb_disks_proto_enumTypes = make([]protoimpl.EnumInfo, 1)
-var file_meta_metapb_disks_proto_msgTypes = make([]protoimpl.MessageInfo, 8)
+var file_meta_metapb_disks_proto_msgTypes = make([]protoimpl.MessageInfo, 9)
 var file_meta_metapb_disks_proto_goTypes = []any{
-	(Smart_State)(0),           // 0: pstorage.meta.v1.Smart.State
-	(*ReportDisksRequest)(nil), // 1: pstorage.meta.v1.ReportDisksRequest
-	(*UnmountedDisk)(nil),      // 2: pstorage.meta.v1.UnmountedDisk
-	(*ReportDisksReply)(nil),   // 3: pstorage.meta.v1.ReportDisksReply
-	(*Disk)(nil),               // 4: pstorage.meta.v1.Disk
-	(*DiskUse)(nil),            // 5: pstorage.meta.v1.DiskUse
-	(*Smart)(nil),              // 6: pstorage.meta.v1.Smart
-	(*DiskTraffic)(nil),        // 7: pstorage.meta.v1.DiskTraffic
-	nil,                        // 8: pstorage.meta.v1.Smart.DefectsEntry
+	(Smart_State)(0),               // 0: pstorage.meta.v1.Smart.State
+	(*AcknowledgeDiskRequest)(nil), // 1: pstorage.meta.v1.AcknowledgeDiskRequest
+	(*ReportDisksRequest)(nil),     // 2: pstorage.meta.v1.ReportDisksRequest
+	(*UnmountedDisk)(nil),          // 3: pstorage.meta.v1.UnmountedDisk
+	(*ReportDisksReply)(nil),       // 4: pstorage.meta.v1.ReportDisksReply
+	(*Disk)(nil),                   // 5: pstorage.meta.v1.Disk
+	(*DiskUse)(nil),                // 6: pstorage.meta.v1.DiskUse
+	(*Smart)(nil),                  // 7: pstorage.meta.v1.Smart
+	(*DiskTraffic)(nil),            // 8: pstorage.meta.v1.DiskTraffic
+	nil,                            // 9: pstorage.meta.v1.Smart.DefectsEntry
 }
 var file_meta_metapb_disks_proto_depIdxs = []int32{
-	4,  // 0: pstorage.meta.v1.ReportDisksRequest.disks:type_name -> pstorage.meta.v1.Disk
-	5,  // 1: pstorage.meta.v1.ReportDisksRequest.diskless:type_name -> pstorage.meta.v1.DiskUse
-	2,  // 2: pstorage.meta.v1.ReportDisksRequest.unmounted:type_name -> pstorage.meta.v1.UnmountedDisk
-	5,  // 3: pstorage.meta.v1.UnmountedDisk.uses:type_name -> pstorage.meta.v1.DiskUse
-	5,  // 4: pstorage.meta.v1.Disk.uses:type_name -> pstorage.meta.v1.DiskUse
-	6,  // 5: pstorage.meta.v1.Disk.smart:type_name -> pstorage.meta.v1.Smart
-	7,  // 6: pstorage.meta.v1.Disk.traffic:type_name -> pstorage.meta.v1.DiskTraffic
+	5,  // 0: pstorage.meta.v1.ReportDisksRequest.disks:type_name -> pstorage.meta.v1.Disk
+	6,  // 1: pstorage.meta.v1.ReportDisksRequest.diskless:type_name -> pstorage.meta.v1.DiskUse
+	3,  // 2: pstorage.meta.v1.ReportDisksRequest.unmounted:type_name -> pstorage.meta.v1.UnmountedDisk
+	6,  // 3: pstorage.meta.v1.UnmountedDisk.uses:type_name -> pstorage.meta.v1.DiskUse
+	6,  // 4: pstorage.meta.v1.Disk.uses:type_name -> pstorage.meta.v1.DiskUse
+	7,  // 5: pstorage.meta.v1.Disk.smart:type_name -> pstorage.meta.v1.Smart
+	8,  // 6: pstorage.meta.v1.Disk.traffic:type_name -> pstorage.meta.v1.DiskTraffic
 	0,  // 7: pstorage.meta.v1.Smart.state:type_name -> pstorage.meta.v1.Smart.State
-	8,  // 8: pstorage.meta.v1.Smart.defects:type_name -> pstorage.meta.v1.Smart.DefectsEntry
-	1,  // 9: pstorage.meta.v1.Disks.ReportDisks:input_type -> pstorage.meta.v1.ReportDisksRequest
-	3,  // 10: pstorage.meta.v1.Disks.ReportDisks:output_type -> pstorage.meta.v1.ReportDisksReply
-	10, // [10:11] is the sub-list for method output_type
-	9,  // [9:10] is the sub-list for method input_type
+	9,  // 8: pstorage.meta.v1.Smart.defects:type_name -> pstorage.meta.v1.Smart.DefectsEntry
+	2,  // 9: pstorage.meta.v1.Disks.ReportDisks:input_type -> pstorage.meta.v1.ReportDisksRequest
+	1,  // 10: pstorage.meta.v1.Disks.AcknowledgeDisk:input_type -> pstorage.meta.v1.AcknowledgeDiskRequest
+	4,  // 11: pstorage.meta.v1.Disks.ReportDisks:output_type -> pstorage.meta.v1.ReportDisksReply
+	5,  // 12: pstorage.meta.v1.Disks.AcknowledgeDisk:output_type -> pstorage.meta.v1.Disk
+	11, // [11:13] is the sub-list for method output_type
+	9,  // [9:11] is the sub-list for method input_type
 	9,  // [9:9] is the sub-list for extension type_name
 	9,  // [9:9] is the sub-list for extension extendee
 	0,  // [0:9] is the sub-list for field type_name
@@ -699,14 +767,14 @@ func file_meta_metapb_disks_proto_init() {
 	if File_meta_metapb_disks_proto != nil {
 		return
 	}
-	file_meta_metapb_disks_proto_msgTypes[5].OneofWrappers = []any{}
+	file_meta_metapb_disks_proto_msgTypes[6].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_meta_metapb_disks_proto_rawDesc), len(file_meta_metapb_disks_proto_rawDesc)),
 			NumEnums:      1,
-			NumMessages:   8,
+			NumMessages:   9,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

@@ -21,7 +21,8 @@ import (
 const _ = grpc.SupportPackageIsVersion9
 
 const (
-	Disks_ReportDisks_FullMethodName = "/pstorage.meta.v1.Disks/ReportDisks"
+	Disks_ReportDisks_FullMethodName     = "/pstorage.meta.v1.Disks/ReportDisks"
+	Disks_AcknowledgeDisk_FullMethodName = "/pstorage.meta.v1.Disks/AcknowledgeDisk"
 )
 
 // DisksClient is the client API for Disks service.
@@ -31,6 +32,7 @@ const (
 // The leader answers; errors are those of the service Meta. StatusReply.disks has what was reported.
 type DisksClient interface {
 	ReportDisks(ctx context.Context, in *ReportDisksRequest, opts ...grpc.CallOption) (*ReportDisksReply, error)
+	AcknowledgeDisk(ctx context.Context, in *AcknowledgeDiskRequest, opts ...grpc.CallOption) (*Disk, error)
 }
 
 type disksClient struct {
@@ -51,6 +53,16 @@ func (c *disksClient) ReportDisks(ctx context.Context, in *ReportDisksRequest, o
 	return out, nil
 }
 
+func (c *disksClient) AcknowledgeDisk(ctx context.Context, in *AcknowledgeDiskRequest, opts ...grpc.CallOption) (*Disk, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(Disk)
+	err := c.cc.Invoke(ctx, Disks_AcknowledgeDisk_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
 // DisksServer is the server API for Disks service.
 // All implementations must embed UnimplementedDisksServer
 // for forward compatibility.
@@ -58,6 +70,7 @@ func (c *disksClient) ReportDisks(ctx context.Context, in *ReportDisksRequest, o
 // The leader answers; errors are those of the service Meta. StatusReply.disks has what was reported.
 type DisksServer interface {
 	ReportDisks(context.Context, *ReportDisksRequest) (*ReportDisksReply, error)
+	AcknowledgeDisk(context.Context, *AcknowledgeDiskRequest) (*Disk, error)
 	mustEmbedUnimplementedDisksServer()
 }
 
@@ -70,6 +83,9 @@ type UnimplementedDisksServer struct{}
 
 func (UnimplementedDisksServer) ReportDisks(context.Context, *ReportDisksRequest) (*ReportDisksReply, error) {
 	return nil, status.Error(codes.Unimplemented, "method ReportDisks not implemented")
+}
+func (UnimplementedDisksServer) AcknowledgeDisk(context.Context, *AcknowledgeDiskRequest) (*Disk, error) {
+	return nil, status.Error(codes.Unimplemented, "method AcknowledgeDisk not implemented")
 }
 func (UnimplementedDisksServer) mustEmbedUnimplementedDisksServer() {}
 func (UnimplementedDisksServer) testEmbeddedByValue()               {}
@@ -110,6 +126,24 @@ func _Disks_ReportDisks_Handler(srv interface{}, ctx context.Context, dec func(i
 	return interceptor(ctx, in, info, handler)
 }
 
+func _Disks_AcknowledgeDisk_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(AcknowledgeDiskRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(DisksServer).AcknowledgeDisk(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Disks_AcknowledgeDisk_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(DisksServer).AcknowledgeDisk(ctx, req.(*AcknowledgeDiskRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
 // Disks_ServiceDesc is the grpc.ServiceDesc for Disks service.
 // It's only intended for direct use with grpc.RegisterService,
 // and not to be introspected or modified (even as a copy)
@@ -120,6 +154,10 @@ var Disks_ServiceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "ReportDisks",
 			Handler:    _Disks_ReportDisks_Handler,
+		},
+		{
+			MethodName: "AcknowledgeDisk",
+			Handler:    _Disks_AcknowledgeDisk_Handler,
 		},
 	},
 	Streams:  []grpc.StreamDesc{},

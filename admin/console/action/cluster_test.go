@@ -197,6 +197,8 @@ var hostSteps = []step{
 	{form: "end-maintenance?host=host1", says: "ended the maintenance of host host1"},
 	{form: "remove-host?host=host1", asks: "remove chunk server 1026", refuse: true, code: admin.Refused, says: "no changes were made"},
 	{form: "keep-host?host=nobody", code: admin.NotFound},
+	{form: "acknowledge-disk?disk=host1:sdz", code: admin.NotFound, says: "host host1 reports no disk sdz"},
+	{form: "acknowledge-disk?disk=host1:sda", says: "acknowledged the warning of disk host1:sda: 95%"},
 }
 
 var accountSteps = []step{
@@ -279,6 +281,7 @@ func newSession(t *testing.T) *session {
 	node, err := s.cluster.Admin.JoinHA(t.Context(), admin.JoinHAOptions{})
 	s.must(err)
 	s.node = node.ID
+	s.cluster.ReportWornDisk("host1")
 	return s
 }
 

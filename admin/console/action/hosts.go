@@ -20,6 +20,9 @@ var hostActions = []*Action{
 	{ID: "end-maintenance", run: endMaintenance, Title: "End the maintenance of {host}", Button: "End maintenance",
 		Words: words("host maintenance"), Otherwise: "off", Next: hostPage, Fields: []Field{hostField},
 		About: "The host returns to service, and its replicas are resynced. Targets do not move back automatically."},
+	{ID: "acknowledge-disk", run: acknowledgeDisk, Title: "Acknowledge the S.M.A.R.T. warning of {disk}", Button: "Acknowledge",
+		Words: words("disk acknowledge"), Next: "/hosts", Fields: []Field{{Name: "disk", Kind: Given}},
+		About: "The warning returns when a counter or the wear rises, or when there is a new finding."},
 	{ID: "remove-host", run: removeHost, Title: "Remove host {host}", Button: "Remove", Destroys: true,
 		Words: words("host remove"), Next: "/hosts", Fields: []Field{hostField, {Name: "force", Kind: Check, Flag: "--force", Optional: true,
 			Label: "Remove it even if it has volumes open, or is down and has no replacement yet"}},
@@ -70,4 +73,9 @@ func removeHost(ctx context.Context, t *task) error {
 
 func cancelHostRemoval(ctx context.Context, t *task) error {
 	return t.result(t.admin.CancelRemoveHost(ctx, t.text("host")), "canceled the removal of host %s", t.text("host"))
+}
+
+func acknowledgeDisk(ctx context.Context, t *task) error {
+	d, err := admin.AcknowledgeDisk(ctx, t.admin, t.text("disk"))
+	return t.result(err, "%s", d.Acknowledgment())
 }

@@ -31,7 +31,8 @@ the commands that change a disk as root on its host. They show their plan first,
 them after an interruption. A directory can take the place of a device.`,
 		Example: "  pstorage disk list\n  pstorage disk add /dev/sdb\n  pstorage disk replace 1026 /dev/sdc",
 	}
-	cmd.AddCommand(listCommand(env), addCommand(env), replaceCommand(env), removeCommand(env), detachCommand(env), growCommand(env))
+	cmd.AddCommand(listCommand(env), addCommand(env), replaceCommand(env), removeCommand(env), detachCommand(env), growCommand(env),
+		acknowledgeCommand(env))
 	return cmd
 }
 

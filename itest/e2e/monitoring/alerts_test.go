@@ -194,6 +194,8 @@ func TestEachAlertFiresAndEndsAndMaintenanceRaisesNone(t *testing.T) {
 		quiet[minute] = ""
 	}
 	tests := []object{unitTest("maintenance", maintenance, quiet), unitTest("shards", missingShards, map[int]string{9: "", 125: "PstorageCopiesMissing", 200: ""})}
+	tests = append(tests, unitTest("acknowledged", map[string]string{`pstorage_disk_smart_state{state="warn"}`: "1x300",
+		`pstorage_disk_smart_acknowledged{}`: "0x9 1x99 0x190"}, map[int]string{9: "PstorageDiskDying", 11: "", 125: "PstorageDiskDying"}))
 	for name := range alerts(t) {
 		tests = append(tests, unitTest(name, troubles[name], map[int]string{9: "", 125: name, 200: ""}))
 	}

@@ -595,6 +595,75 @@ func (x *Shutdown) GetNodes() []string {
 	return nil
 }
 
+// DiskWarning has the S.M.A.R.T. findings of a disk that an administrator has acknowledged.
+type DiskWarning struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Disk          string                 `protobuf:"bytes,1,opt,name=disk,proto3" json:"disk,omitempty"` // host, model and serial number
+	Findings      []string               `protobuf:"bytes,2,rep,name=findings,proto3" json:"findings,omitempty"`
+	Checked       int64                  `protobuf:"varint,3,opt,name=checked,proto3" json:"checked,omitempty"`   // Unix time of the check, by the host's clock
+	Improved      bool                   `protobuf:"varint,4,opt,name=improved,proto3" json:"improved,omitempty"` // it only lowers the record of an earlier check
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *DiskWarning) Reset() {
+	*x = DiskWarning{}
+	mi := &file_meta_fsm_fsmpb_hosts_proto_msgTypes[9]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *DiskWarning) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*DiskWarning) ProtoMessage() {}
+
+func (x *DiskWarning) ProtoReflect() protoreflect.Message {
+	mi := &file_meta_fsm_fsmpb_hosts_proto_msgTypes[9]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use DiskWarning.ProtoReflect.Descriptor instead.
+func (*DiskWarning) Descriptor() ([]byte, []int) {
+	return file_meta_fsm_fsmpb_hosts_proto_rawDescGZIP(), []int{9}
+}
+
+func (x *DiskWarning) GetDisk() string {
+	if x != nil {
+		return x.Disk
+	}
+	return ""
+}
+
+func (x *DiskWarning) GetFindings() []string {
+	if x != nil {
+		return x.Findings
+	}
+	return nil
+}
+
+func (x *DiskWarning) GetChecked() int64 {
+	if x != nil {
+		return x.Checked
+	}
+	return 0
+}
+
+func (x *DiskWarning) GetImproved() bool {
+	if x != nil {
+		return x.Improved
+	}
+	return false
+}
+
 var File_meta_fsm_fsmpb_hosts_proto protoreflect.FileDescriptor
 
 const file_meta_fsm_fsmpb_hosts_proto_rawDesc = "" +
@@ -646,7 +715,12 @@ const file_meta_fsm_fsmpb_hosts_proto_rawDesc = "" +
 	"\x05since\x18\x01 \x01(\x03R\x05since\x12\x18\n" +
 	"\aservers\x18\x02 \x03(\rR\aservers\x12\x18\n" +
 	"\amembers\x18\x03 \x03(\x04R\amembers\x12\x14\n" +
-	"\x05nodes\x18\x04 \x03(\tR\x05nodesB\x19Z\x17pstorage/meta/fsm/fsmpbb\x06proto3"
+	"\x05nodes\x18\x04 \x03(\tR\x05nodes\"s\n" +
+	"\vDiskWarning\x12\x12\n" +
+	"\x04disk\x18\x01 \x01(\tR\x04disk\x12\x1a\n" +
+	"\bfindings\x18\x02 \x03(\tR\bfindings\x12\x18\n" +
+	"\achecked\x18\x03 \x01(\x03R\achecked\x12\x1a\n" +
+	"\bimproved\x18\x04 \x01(\bR\bimprovedB\x19Z\x17pstorage/meta/fsm/fsmpbb\x06proto3"
 
 var (
 	file_meta_fsm_fsmpb_hosts_proto_rawDescOnce sync.Once
@@ -660,7 +734,7 @@ func file_meta_fsm_fsmpb_hosts_proto_rawDescGZIP() []byte {
 	return file_meta_fsm_fsmpb_hosts_proto_rawDescData
 }
 
-var file_meta_fsm_fsmpb_hosts_proto_msgTypes = make([]protoimpl.MessageInfo, 9)
+var file_meta_fsm_fsmpb_hosts_proto_msgTypes = make([]protoimpl.MessageInfo, 10)
 var file_meta_fsm_fsmpb_hosts_proto_goTypes = []any{
 	(*Absences)(nil),    // 0: pstorage.meta.fsm.v1.Absences
 	(*Absence)(nil),     // 1: pstorage.meta.fsm.v1.Absence
@@ -671,6 +745,7 @@ var file_meta_fsm_fsmpb_hosts_proto_goTypes = []any{
 	(*DiskKey)(nil),     // 6: pstorage.meta.fsm.v1.DiskKey
 	(*Votes)(nil),       // 7: pstorage.meta.fsm.v1.Votes
 	(*Shutdown)(nil),    // 8: pstorage.meta.fsm.v1.Shutdown
+	(*DiskWarning)(nil), // 9: pstorage.meta.fsm.v1.DiskWarning
 }
 var file_meta_fsm_fsmpb_hosts_proto_depIdxs = []int32{
 	1, // 0: pstorage.meta.fsm.v1.Absences.hosts:type_name -> pstorage.meta.fsm.v1.Absence
@@ -693,7 +768,7 @@ func file_meta_fsm_fsmpb_hosts_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_meta_fsm_fsmpb_hosts_proto_rawDesc), len(file_meta_fsm_fsmpb_hosts_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   9,
+			NumMessages:   10,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

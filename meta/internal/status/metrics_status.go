@@ -128,17 +128,18 @@ func diskDesc(name, help string, labels ...string) *prometheus.Desc {
 }
 
 var (
-	diskInfoDesc     = diskDesc("info", "1 for each disk.", "model")
-	diskUseDesc      = diskDesc("use_info", "1 for each use of a disk by the cluster.", "use", "server")
-	diskCapacityDesc = diskDesc("capacity_bytes", "Size of a disk.")
-	diskSmartDesc    = diskDesc("smart_state", "1 for the current S.M.A.R.T. state of a disk, 0 for the other states.", "state")
-	diskCheckedDesc  = diskDesc("smart_check_timestamp_seconds", "Unix time of the last smartctl result.")
-	diskDefectsDesc  = diskDesc("smart_defects", "S.M.A.R.T. defect counters of a disk, which should be 0.", "kind")
-	diskCelsiusDesc  = diskDesc("temperature_celsius", "Temperature of a disk at its last check.")
-	diskWearDesc     = diskDesc("wear_ratio", "Fraction of an SSD's rated endurance that has been used.")
-	diskLatencyDesc  = diskDesc("latency_seconds", "Average latency of a disk over the last 20 s.")
-	diskBusyDesc     = diskDesc("busy_ratio", "Utilization of a disk over the last 20 s.")
-	diskSlowDesc     = diskDesc("slow", "1 while a disk is much slower than similar disks.")
+	diskInfoDesc         = diskDesc("info", "1 for each disk.", "model")
+	diskUseDesc          = diskDesc("use_info", "1 for each use of a disk by the cluster.", "use", "server")
+	diskCapacityDesc     = diskDesc("capacity_bytes", "Size of a disk.")
+	diskSmartDesc        = diskDesc("smart_state", "1 for the current S.M.A.R.T. state of a disk, 0 for the other states.", "state")
+	diskCheckedDesc      = diskDesc("smart_check_timestamp_seconds", "Unix time of the last smartctl result.")
+	diskDefectsDesc      = diskDesc("smart_defects", "S.M.A.R.T. defect counters of a disk, which should be 0.", "kind")
+	diskCelsiusDesc      = diskDesc("temperature_celsius", "Temperature of a disk at its last check.")
+	diskWearDesc         = diskDesc("wear_ratio", "Fraction of an SSD's rated endurance that has been used.")
+	diskLatencyDesc      = diskDesc("latency_seconds", "Average latency of a disk over the last 20 s.")
+	diskBusyDesc         = diskDesc("busy_ratio", "Utilization of a disk over the last 20 s.")
+	diskAcknowledgedDesc = diskDesc("smart_acknowledged", "1 while the S.M.A.R.T. warning of a disk is acknowledged.")
+	diskSlowDesc         = diskDesc("slow", "1 while a disk is much slower than similar disks.")
 )
 
 // Disk collects the metrics of one disk.
@@ -147,6 +148,7 @@ func (ch Gauges) Disk(d *metapb.Disk) {
 	ch.set(diskInfoDesc, 1, of(d.Model)...)
 	ch.set(diskCapacityDesc, float64(d.Capacity), of()...)
 	ch.flag(diskSlowDesc, d.Slow, of()...)
+	ch.flag(diskAcknowledgedDesc, d.Acknowledged, of()...)
 	for _, u := range d.Uses {
 		ch.set(diskUseDesc, 1, of(u.Kind, strconv.FormatUint(u.Server, 10))...)
 	}

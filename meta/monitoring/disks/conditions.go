@@ -21,7 +21,7 @@ const (
 // Conditions is a health.Source. It adds the disks that S.M.A.R.T. warns of, the slow ones,
 // those that cannot be mounted, and those that lack a required encryption.
 func (r *Registry) Conditions(v *fsm.View, add func(health.Condition)) {
-	all := append(r.conditions(), r.unmounted()...)
+	all := append(r.conditions(v), r.unmounted()...)
 	if v != nil && config.Parse(v.Config()).RequireEncryption {
 		all = append(all, r.unencrypted()...)
 	}
@@ -30,13 +30,16 @@ func (r *Registry) Conditions(v *fsm.View, add func(health.Condition)) {
 	}
 }
 
-func (r *Registry) conditions() (all []health.Condition) {
+func (r *Registry) conditions(v *fsm.View) (all []health.Condition) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	for _, d := range r.list() {
-		if state := d.Smart.GetState(); state >= metapb.Smart_WARN {
+		if state := d.Smart.GetState(); state >= metapb.Smart_WARN && !isAcknowledged(v, d) {
 			c := condition(d, SmartCode, "{has|have} S.M.A.R.T. warnings: "+strings.Join(d.Smart.Findings, ", "))
 			c.Step, c.Advice = uint8(state), replacement(d)
+			if state == metapb.Smart_WARN {
+				c.Advice += "; to keep it in use, run disk acknowledge"
+			}
 			all = append(all, c)
 		}
 		if l := r.slow[place{d.Host, d.Name}]; d.Slow {

@@ -8,9 +8,9 @@
 // or nobody has reported it for kept. So it outlasts the restart of a daemon, and the end of one
 // whose disk has died.
 //
-// Nothing is in the Raft log: daemons repeat their reports every few seconds, so a new leader soon
-// has all of them. There are no goroutines. Registry.mu guards everything, and no other lock is
-// taken under it.
+// Only acknowledgments are in the Raft log: daemons repeat their reports every few seconds, so a
+// new leader soon has all of them. There are no goroutines. Registry.mu guards everything, and no
+// other lock is taken under it.
 package disks
 
 import (
@@ -85,7 +85,7 @@ func (r *Registry) Report(in *metapb.ReportDisksRequest) error {
 		d.Mount, d.Reason = printable(d.Mount), printable(d.Reason)
 	}
 	for _, d := range in.Disks {
-		d.Host, d.Slow = in.Host, false
+		d.Host, d.Slow, d.Acknowledged = in.Host, false, false
 		sanitize(d)
 	}
 	r.mu.Lock()

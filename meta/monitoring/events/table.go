@@ -113,7 +113,8 @@ var Kinds = []Kind{
 	{Code: "chunk-server-duplicate", System: Metadata, Severity: Warning, Object: health.ChunkServer, Ended: "the duplicate is no longer running"},
 	{Code: "chunk-server-copied", System: Metadata, Severity: Warning, Object: health.ChunkServer, Ended: "the outdated copy is no longer in use"},
 	{Code: "disk-smart", System: Metadata, Severity: Warning, Object: health.Disk, Ended: "the S.M.A.R.T. warning has " +
-		"cleared, or the disk was removed"},
+		"cleared or was acknowledged, or the disk was removed"},
+	{Code: "disk-acknowledged", System: Metadata, Object: health.Disk, Hourly: many},
 	{Code: "disk-errors", System: Metadata, Severity: Warning, Object: health.ChunkServer, Ended: "{is|are} no longer reporting disk errors"},
 	{Code: "disk-slow", System: Metadata, Severity: Warning, Object: health.Disk, Ended: "{is|are} no longer slower than similar disks"},
 	{Code: "disk-unmounted", System: Metadata, Severity: Warning, Object: health.Disk, Ended: "{is|are} no longer waiting to be mounted"},

@@ -26,6 +26,7 @@ var converging = map[string]bool{
 	"/pstorage.meta.v1.Backups/SetBackupSchedule":      false,
 	"/pstorage.meta.v1.Console/DeleteConsoleAccount":   false,
 	"/pstorage.meta.v1.Console/SetConsoleAccount":      false,
+	"/pstorage.meta.v1.Disks/AcknowledgeDisk":          true,
 	"/pstorage.meta.v1.Files/ChangeInode":              false,
 	"/pstorage.meta.v1.Files/MakeInode":                false,
 	"/pstorage.meta.v1.Files/RemoveName":               false,
