@@ -37,6 +37,20 @@ const established = 1
 
 // Connections lists the established connections to an address, whichever process has them.
 func (n *Network) Connections(ip netip.Addr) (all []Connection, err error) {
+	sockets, err := n.sockets(ip)
+	for _, s := range sockets {
+		if remote, ok := netip.AddrFromSlice(s.ID.Destination); ok && s.State == established {
+			all = append(all, Connection{
+				Local:  netip.AddrPortFrom(ip, s.ID.SourcePort),
+				Remote: netip.AddrPortFrom(remote.Unmap(), s.ID.DestinationPort),
+			})
+		}
+	}
+	return all, err
+}
+
+// sockets lists the TCP sockets that have a local address.
+func (n *Network) sockets(ip netip.Addr) (all []*netlink.Socket, err error) {
 	families := []uint8{unix.AF_INET6}
 	if ip.Is4() {
 		families = append(families, unix.AF_INET) // a socket for IPv6 may take connections of IPv4
@@ -47,13 +61,8 @@ func (n *Network) Connections(ip netip.Addr) (all []Connection, err error) {
 			return nil, fmt.Errorf("cannot list the connections to %s: %w", ip, err)
 		}
 		for _, s := range sockets {
-			local, ok := netip.AddrFromSlice(s.ID.Source)
-			remote, known := netip.AddrFromSlice(s.ID.Destination)
-			if ok && known && s.State == established && local.Unmap() == ip {
-				all = append(all, Connection{
-					Local:  netip.AddrPortFrom(ip, s.ID.SourcePort),
-					Remote: netip.AddrPortFrom(remote.Unmap(), s.ID.DestinationPort),
-				})
+			if s.ID.Source.Equal(ip.AsSlice()) {
+				all = append(all, s)
 			}
 		}
 	}

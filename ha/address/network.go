@@ -36,16 +36,19 @@ type Network struct {
 	monitor    *monitor
 	routers    *routers
 	routes     *netlink.Handle // for readGateways, which would block handle
+	diag       *requester
 	running    sync.WaitGroup
 
 	mu     sync.Mutex
 	held   map[netip.Addr]*Held
+	left   map[netip.Addr]bool // were held, and no other host has claimed them since
 	probes map[*addressProbe]struct{}
 }
 
 // Open prepares to give addresses to this host. It needs the capabilities NET_ADMIN and NET_RAW.
 func Open(log *slog.Logger) (_ *Network, err error) {
-	n := &Network{log: log, routers: newRouters(), held: map[netip.Addr]*Held{}, probes: map[*addressProbe]struct{}{}}
+	n := &Network{log: log, routers: newRouters(), held: map[netip.Addr]*Held{}, left: map[netip.Addr]bool{},
+		probes: map[*addressProbe]struct{}{}}
 	n.monitor = newMonitor(n, log)
 	defer func() {
 		if err != nil {
@@ -59,6 +62,9 @@ func Open(log *slog.Logger) (_ *Network, err error) {
 		return nil, fmt.Errorf("netlink: %w", err)
 	}
 	if err = errors.Join(n.handle.SetSocketTimeout(netlinkTimeout), n.routes.SetSocketTimeout(netlinkTimeout)); err != nil {
+		return nil, fmt.Errorf("netlink: %w", err)
+	}
+	if n.diag, err = newRequester(unix.NETLINK_INET_DIAG); err != nil {
 		return nil, fmt.Errorf("netlink: %w", err)
 	}
 	if n.packets, err = socket("packets", unix.AF_PACKET, unix.SOCK_RAW, int(networkOrder(etherARP))); err != nil {
@@ -100,6 +106,7 @@ func (n *Network) Close() error {
 		}
 	}
 	n.running.Wait()
+	n.diag.close()
 	for _, handle := range []*netlink.Handle{n.handle, n.routes} {
 		if handle != nil {
 			handle.Close()
@@ -140,6 +147,10 @@ func (n *Network) receive(c claim) {
 	for p := range n.probes {
 		p.receive(c)
 	}
+	if n.left[c.ip] { // a host that is cut off from the leader learns of the failover only this way
+		delete(n.left, c.ip)
+		n.running.Go(func() { n.ResetLocalClients(c.ip) })
+	}
 	n.mu.Unlock()
 	if h == nil {
 		return
@@ -173,6 +184,7 @@ func (n *Network) Hold(p Place, on Link, left func() time.Duration) (*Held, erro
 		n.mu.Lock()
 		defer n.mu.Unlock()
 		delete(n.held, p.IP)
+		n.left[p.IP] = true
 	}
 	n.mu.Lock()
 	if n.held[p.IP] != nil {
@@ -180,6 +192,7 @@ func (n *Network) Hold(p Place, on Link, left func() time.Duration) (*Held, erro
 		return nil, fmt.Errorf("address %s: %w", p.IP, ErrHeld)
 	}
 	n.held[p.IP] = h
+	delete(n.left, p.IP)
 	n.mu.Unlock()
 	if err := h.hold(); err != nil {
 		h.forget()

@@ -249,6 +249,7 @@ func (p *addressPart) Stop(context.Context, bool) error {
 	s := p.shared
 	s.mu.Lock()
 	defer s.mu.Unlock()
+	defer s.host.Network.ResetLocalClients(s.place.IP)
 	if s.held == nil {
 		return s.host.Network.Withdraw(s.place.IP)
 	}

@@ -1,0 +1,116 @@
+package address
+
+import (
+	"encoding/binary"
+	"errors"
+	"fmt"
+	"net"
+	"net/netip"
+	"os"
+	"slices"
+	"strconv"
+
+	"github.com/vishvananda/netlink"
+	"github.com/vishvananda/netlink/nl"
+	"golang.org/x/sys/unix"
+)
+
+// ResetLocalClients aborts this host's own connections to an address that has left it. The kernel
+// gave them that address as their source too, so no packet can reach them any more, not even a
+// reset from the new owner. It does nothing while the host has the address. Failures are logged.
+func (n *Network) ResetLocalClients(ip netip.Addr) {
+	if err := n.resetLocalClients(ip, n.destroy); err != nil {
+		n.log.Warn("cannot reset this host's own connections to an address that has moved. Reconnect those clients", "address", ip, "error", err)
+	}
+}
+
+func (n *Network) resetLocalClients(ip netip.Addr, destroy func(*netlink.Socket) error) error {
+	addresses, err := n.addresses()
+	if err != nil || ip.IsLoopback() || slices.ContainsFunc(addresses, func(a netlink.Addr) bool { return a.IP.Equal(ip.AsSlice()) }) {
+		return err
+	}
+	sockets, err := n.sockets(ip)
+	left := map[uint64]bool{}
+	for _, s := range sockets {
+		if s.INode == 0 || !s.ID.Destination.Equal(s.ID.Source) { // nobody waits on a socket without an inode
+			continue
+		}
+		if err := destroy(s); err != nil && !errors.Is(err, unix.ENOENT) {
+			left[uint64(s.INode)] = true
+		}
+	}
+	return errors.Join(err, disconnect(left))
+}
+
+// destroy aborts a connection. It needs a kernel with CONFIG_INET_DIAG_DESTROY.
+func (n *Network) destroy(s *netlink.Socket) error {
+	request := []byte{s.Family, unix.IPPROTO_TCP, 0, 0, 0xFF, 0xFF, 0xFF, 0xFF} // struct inet_diag_req_v2, for all states
+	request = binary.BigEndian.AppendUint16(request, s.ID.SourcePort)
+	request = binary.BigEndian.AppendUint16(request, s.ID.DestinationPort)
+	for _, ip := range []net.IP{s.ID.Source, s.ID.Destination} {
+		var field [net.IPv6len]byte
+		if s.Family == unix.AF_INET {
+			ip = ip.To4()
+		}
+		copy(field[:], ip)
+		request = append(request, field[:]...)
+	}
+	for _, word := range []uint32{s.ID.Interface, s.ID.Cookie[0], s.ID.Cookie[1]} {
+		request = binary.NativeEndian.AppendUint32(request, word)
+	}
+	_, err := n.diag.do(nl.SOCK_DESTROY, unix.NLM_F_ACK, request)
+	return err
+}
+
+// disconnect aborts connections through the descriptors of the processes that have them, which
+// works on every kernel since 5.6. It removes from inodes the sockets that it has aborted.
+func disconnect(inodes map[uint64]bool) error {
+	if len(inodes) == 0 {
+		return nil
+	}
+	processes, err := os.ReadDir("/proc")
+	for _, process := range processes {
+		pid, notProcess := strconv.Atoi(process.Name())
+		if notProcess != nil || len(inodes) == 0 {
+			continue
+		}
+		directory := "/proc/" + process.Name() + "/fd/"
+		descriptors, _ := os.ReadDir(directory) // the process may have exited
+		for _, d := range descriptors {
+			var inode uint64
+			target, _ := os.Readlink(directory + d.Name())
+			if _, other := fmt.Sscanf(target, "socket:[%d]", &inode); other != nil || !inodes[inode] {
+				continue
+			}
+			fd, _ := strconv.Atoi(d.Name())
+			if err = disconnectDescriptor(pid, fd, inode); err == nil {
+				delete(inodes, inode)
+			}
+		}
+	}
+	if len(inodes) > 0 {
+		return errors.Join(errors.New("the kernel lacks CONFIG_INET_DIAG_DESTROY, and a socket belongs to no accessible process"), err)
+	}
+	return nil
+}
+
+func disconnectDescriptor(pid, fd int, inode uint64) error {
+	process, err := unix.PidfdOpen(pid, 0)
+	if err != nil {
+		return err
+	}
+	defer unix.Close(process)
+	socket, err := unix.PidfdGetfd(process, fd, 0)
+	if err != nil {
+		return err
+	}
+	defer unix.Close(socket)
+	var stat unix.Stat_t
+	if err := unix.Fstat(socket, &stat); err != nil || stat.Ino != inode || stat.Mode&unix.S_IFMT != unix.S_IFSOCK {
+		return err // the process has closed the socket, and reused the descriptor
+	}
+	if err := unix.Shutdown(socket, unix.SHUT_RDWR); !errors.Is(err, unix.ENOTCONN) {
+		return err
+	}
+	return nil
+}
