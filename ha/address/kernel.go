@@ -42,20 +42,19 @@ func (n *Network) Links() ([]Link, error) {
 	if err != nil {
 		return nil, fmt.Errorf("cannot list interface addresses: %w", err)
 	}
-	masters := map[int]string{}
-	for _, l := range links {
-		masters[l.Attrs().Index] = l.Type()
-	}
-	all := make([]Link, 0, len(links))
+	all, stack := make([]Link, 0, len(links)), newStack(links)
 	for _, l := range links {
 		link := newLink(l.Attrs())
-		master := masters[l.Attrs().MasterIndex]
-		link.Port = master != "" && master != "vrf"
+		master := stack.links[l.Attrs().MasterIndex]
+		link.Port = master != nil && master.Type() != "vrf"
 		for _, a := range addresses {
 			if ip, ok := netip.AddrFromSlice(a.IP); ok && a.LinkIndex == link.Index && !given(&a) {
 				bits, _ := a.Mask.Size()
 				link.Subnets = append(link.Subnets, netip.PrefixFrom(ip.Unmap(), bits))
 			}
+		}
+		if len(link.Subnets) > 0 && !link.Port {
+			link.ports, link.stack = stack.portsOf(link.Index), stack
 		}
 		all = append(all, link)
 	}
@@ -97,11 +96,15 @@ func given(a *netlink.Addr) bool {
 }
 
 func newLink(a *netlink.LinkAttrs) Link {
-	link := Link{Name: a.Name, Index: a.Index, Up: a.RawFlags&unix.IFF_UP != 0 && a.RawFlags&unix.IFF_LOWER_UP != 0}
-	if a.RawFlags&unix.IFF_LOOPBACK == 0 && len(a.HardwareAddr) == len(noMAC) {
+	link := Link{Name: a.Name, Index: a.Index, Up: hasCarrier(a)}
+	if a.RawFlags&(unix.IFF_LOOPBACK|unix.IFF_NOARP) == 0 && len(a.HardwareAddr) == len(noMAC) {
 		link.MAC = a.HardwareAddr
 	}
 	return link
+}
+
+func hasCarrier(a *netlink.LinkAttrs) bool {
+	return a.RawFlags&unix.IFF_UP != 0 && a.RawFlags&unix.IFF_LOWER_UP != 0
 }
 
 // Link implements Kernel.

@@ -26,6 +26,9 @@ type Link struct {
 	Up      bool             // it is switched on and has a carrier
 	Port    bool             // it is part of a bridge or bond, to which its addresses belong
 	Subnets []netip.Prefix   // the host's own addresses on it, without held ones
+
+	ports []port // of the bridges that it is, or is on top of
+	stack *stack
 }
 
 // Owns reports whether an address is one of the host's own on the link.

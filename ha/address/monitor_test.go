@@ -22,7 +22,9 @@ var (
 // fakeSubnet has a monitor, and hosts that answer it.
 type fakeSubnet struct {
 	*monitor
-	frames [][]byte
+	frames  [][]byte
+	ports   map[string]int // by MAC address
+	gateway netip.Addr
 }
 
 func watching(peers ...netip.Addr) *fakeSubnet {
@@ -38,6 +40,10 @@ func (s *fakeSubnet) Send(_ int, frame []byte) error {
 }
 
 func (s *fakeSubnet) neighbours(int, netip.Prefix) []station { return []station{router} }
+
+func (s *fakeSubnet) portTo(_ Link, mac net.HardwareAddr) int { return s.ports[mac.String()] }
+
+func (s *fakeSubnet) isRouter(_ netip.Prefix, ip netip.Addr) bool { return ip == s.gateway }
 
 // rounds lets some rounds pass in which these hosts answer when they are asked.
 func (s *fakeSubnet) rounds(count int, alive ...station) {

@@ -37,6 +37,7 @@ type Network struct {
 	routers    *routers
 	routes     *netlink.Handle // for readGateways, which would block handle
 	diag       *requester
+	bridges    *requester
 	running    sync.WaitGroup
 
 	mu     sync.Mutex
@@ -65,6 +66,9 @@ func Open(log *slog.Logger) (_ *Network, err error) {
 		return nil, fmt.Errorf("netlink: %w", err)
 	}
 	if n.diag, err = newRequester(unix.NETLINK_INET_DIAG); err != nil {
+		return nil, fmt.Errorf("netlink: %w", err)
+	}
+	if n.bridges, err = newRequester(unix.NETLINK_ROUTE); err != nil {
 		return nil, fmt.Errorf("netlink: %w", err)
 	}
 	if n.packets, err = socket("packets", unix.AF_PACKET, unix.SOCK_RAW, int(networkOrder(etherARP))); err != nil {
@@ -107,6 +111,7 @@ func (n *Network) Close() error {
 	}
 	n.running.Wait()
 	n.diag.close()
+	n.bridges.close()
 	for _, handle := range []*netlink.Handle{n.handle, n.routes} {
 		if handle != nil {
 			handle.Close()

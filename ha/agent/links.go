@@ -20,7 +20,7 @@ func withinLimits(all *hapb.Links) *hapb.Links {
 	var subnets, others []*hapb.Link
 	for _, l := range all.GetLinks() {
 		for networks := range slices.Chunk(l.GetNetworks(), maxNetworks) {
-			entry := &hapb.Link{Name: l.GetName(), Up: l.GetUp(), Networks: networks}
+			entry := &hapb.Link{Name: l.GetName(), Up: l.GetUp(), Unplugged: l.GetUnplugged(), Networks: networks}
 			for _, isolated := range l.GetIsolated() {
 				if slices.Contains(networks, isolated) {
 					entry.Isolated = append(entry.Isolated, isolated)

@@ -9,6 +9,7 @@ import (
 	"net/netip"
 	"os"
 	"os/exec"
+	"slices"
 	"strings"
 	"sync"
 	"syscall"
@@ -67,12 +68,12 @@ func (h *Host) Links(peers []netip.Addr) *hapb.Links {
 	}
 	h.Network.Watch(links, peers)
 	for _, l := range links {
-		link := &hapb.Link{Name: l.Name, Up: l.Up}
+		link := &hapb.Link{Name: l.Name, Up: l.Up, Unplugged: h.Network.Unplugged(l)}
 		for _, s := range l.Subnets {
 			if !s.Addr().IsLoopback() && !s.Addr().IsLinkLocalUnicast() {
 				link.Networks = append(link.Networks, s.String())
 			}
-			if h.Network.Isolated(s) {
+			if h.Network.Isolated(s) || link.Unplugged && !h.isPlugged(links, s) {
 				link.Isolated = append(link.Isolated, s.String())
 			}
 		}
@@ -81,6 +82,14 @@ func (h *Host) Links(peers []netip.Addr) *hapb.Links {
 		}
 	}
 	return all
+}
+
+// isPlugged reports whether any interface in a subnet has a working uplink.
+func (h *Host) isPlugged(links []address.Link, subnet netip.Prefix) bool {
+	return slices.ContainsFunc(links, func(l address.Link) bool {
+		inside := slices.ContainsFunc(l.Subnets, func(s netip.Prefix) bool { return s.Masked() == subnet.Masked() })
+		return inside && l.Up && !l.Port && !h.Network.Unplugged(l)
+	})
 }
 
 // command runs a command, and returns what it prints. The error has what it says is wrong.

@@ -476,10 +476,11 @@ func (x *Links) GetLinks() []*Link {
 
 type Link struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
-	Name          string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`         // of the interface
-	Networks      []string               `protobuf:"bytes,2,rep,name=networks,proto3" json:"networks,omitempty"` // ADDRESS/PREFIX: the host's own addresses on it, without those that the node has added for resources
-	Up            bool                   `protobuf:"varint,3,opt,name=up,proto3" json:"up,omitempty"`            // switched on, with a carrier
-	Isolated      []string               `protobuf:"bytes,4,rep,name=isolated,proto3" json:"isolated,omitempty"` // those of networks in which nobody answers the host, though it has peers there
+	Name          string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`            // of the interface
+	Networks      []string               `protobuf:"bytes,2,rep,name=networks,proto3" json:"networks,omitempty"`    // ADDRESS/PREFIX: the host's own addresses on it, without those that the node has added for resources
+	Up            bool                   `protobuf:"varint,3,opt,name=up,proto3" json:"up,omitempty"`               // switched on, with a carrier
+	Isolated      []string               `protobuf:"bytes,4,rep,name=isolated,proto3" json:"isolated,omitempty"`    // those of networks in which nobody answers the host, though it has peers there
+	Unplugged     bool                   `protobuf:"varint,5,opt,name=unplugged,proto3" json:"unplugged,omitempty"` // only guests keep its carrier up: no uplink of its bridge has a link. Its networks are isolated
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -540,6 +541,13 @@ func (x *Link) GetIsolated() []string {
 		return x.Isolated
 	}
 	return nil
+}
+
+func (x *Link) GetUnplugged() bool {
+	if x != nil {
+		return x.Unplugged
+	}
+	return false
 }
 
 type Load struct {
@@ -2244,12 +2252,13 @@ const file_meta_hapb_ha_proto_rawDesc = "" +
 	"any_volume\x18\x1e \x01(\bR\tanyVolume\x12\x1a\n" +
 	"\bfeatures\x18( \x01(\rR\bfeatures\"3\n" +
 	"\x05Links\x12*\n" +
-	"\x05links\x18\x01 \x03(\v2\x14.pstorage.ha.v1.LinkR\x05links\"b\n" +
+	"\x05links\x18\x01 \x03(\v2\x14.pstorage.ha.v1.LinkR\x05links\"\x80\x01\n" +
 	"\x04Link\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x1a\n" +
 	"\bnetworks\x18\x02 \x03(\tR\bnetworks\x12\x0e\n" +
 	"\x02up\x18\x03 \x01(\bR\x02up\x12\x1a\n" +
-	"\bisolated\x18\x04 \x03(\tR\bisolated\"k\n" +
+	"\bisolated\x18\x04 \x03(\tR\bisolated\x12\x1c\n" +
+	"\tunplugged\x18\x05 \x01(\bR\tunplugged\"k\n" +
 	"\x04Load\x12\x1f\n" +
 	"\vmemory_free\x18\x01 \x01(\x04R\n" +
 	"memoryFree\x12\x10\n" +

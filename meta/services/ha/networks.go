@@ -8,6 +8,7 @@ import (
 
 	"pstorage/meta/fsm"
 	"pstorage/meta/fsm/fsmpb"
+	"pstorage/meta/hapb"
 	"pstorage/meta/monitoring/health"
 	"pstorage/meta/services/ha/decide"
 )
@@ -42,6 +43,14 @@ func (x *session) networks() (up, isolated []netip.Prefix) {
 	return up, isolated
 }
 
+// isUnplugged reports whether one of the node's addresses is on a bridge whose uplinks are down.
+// s.mu is held.
+func (x *session) isUnplugged(own netip.Prefix) bool {
+	return slices.ContainsFunc(x.links.GetLinks(), func(l *hapb.Link) bool {
+		return l.GetUnplugged() && slices.Contains(prefixes(l.GetIsolated()), own)
+	})
+}
+
 // addressesOf returns the addresses that move with a resource.
 func addressesOf(r *fsmpb.Resource) (out []netip.Addr) {
 	for _, p := range r.GetSettings().GetParts() {
@@ -54,9 +63,10 @@ func addressesOf(r *fsmpb.Resource) (out []netip.Addr) {
 
 // member is a node in one network.
 type member struct {
-	node     string
-	address  netip.Addr
-	isolated bool
+	node      string
+	address   netip.Addr
+	isolated  bool
+	unplugged bool // the fault is known to be on its side
 }
 
 // frontNetworks returns the networks that resources have addresses in, each with the nodes that are
@@ -69,7 +79,7 @@ func (s *Service) frontNetworks() map[netip.Prefix][]member {
 		}
 		up, isolated := x.networks()
 		for _, own := range up {
-			all[own.Masked()] = append(all[own.Masked()], member{id, own.Addr(), slices.Contains(isolated, own)})
+			all[own.Masked()] = append(all[own.Masked()], member{id, own.Addr(), slices.Contains(isolated, own), x.isUnplugged(own)})
 		}
 	}
 	used := s.fixedAddresses()
@@ -105,7 +115,7 @@ func isRouted(members []member, fixed []netip.Addr) bool {
 }
 
 // choosePeers returns whom each node is to ask: in each network, the nodes with the next addresses.
-// s.mu is held.
+// The silence of an unplugged node says nothing about one that is not. s.mu is held.
 func (s *Service) choosePeers() map[string][]string {
 	peers, fixed := map[string][]string{}, s.fixedAddresses()
 	for _, members := range s.frontNetworks() {
@@ -115,7 +125,7 @@ func (s *Service) choosePeers() map[string][]string {
 				peers[m.node] = append(peers[m.node], m.address.String())
 			}
 			for step, found := 1, 0; step < len(members) && found < peersPerNetwork; step++ {
-				if other := members[(i+step)%len(members)]; other.node != m.node {
+				if other := members[(i+step)%len(members)]; other.node != m.node && (!other.unplugged || m.unplugged) {
 					peers[m.node] = append(peers[m.node], other.address.String())
 					found++
 				}
@@ -136,7 +146,12 @@ func (s *Service) isolatedNodes(add func(health.Condition)) {
 	for network, members := range s.frontNetworks() {
 		works := isRouted(members, fixed) || slices.ContainsFunc(members, func(m member) bool { return !m.isolated })
 		for _, m := range members {
-			if !works { // the switch has failed, or it isolates its ports by design
+			if m.unplugged && !reported[m.node] {
+				reported[m.node] = true
+				add(health.Condition{Code: "ha-node-isolated", Severity: health.Degraded, Kind: health.Host, Object: s.nameOf(m.node),
+					What:   "{is|are} cut off from the network " + network.String() + ": the uplink of the bridge has no link",
+					Advice: "check the cable and the switch port"})
+			} else if !works && !m.unplugged { // the switch has failed, or it isolates its ports by design
 				add(health.Condition{Code: "ha-network-silent", Severity: health.Warning, Kind: health.Host, Object: s.nameOf(m.node),
 					What:   "{gets|get} no response from other hosts in the network " + network.String() + ". Clients may be cut off too",
 					Advice: "check the switch and the VLAN, and allow ARP and neighbor discovery between the hosts"})

@@ -97,3 +97,26 @@ func TestAResourceOnSomeOfItsNetworksIsActiveAndFailsOver(t *testing.T) {
 		l.served("r", 5*time.Second)
 	})
 }
+
+// A peer whose only clients are its own guests would otherwise find itself isolated too.
+func TestAnUnpluggedBridgeIsReportedAndNotProbed(t *testing.T) {
+	inLab(t, func(l *lab) {
+		l.resource("r", 1)
+		owner, _ := l.served("r", time.Second)
+		time.Sleep(time.Second)
+		s, standby := l.now(), after(owner)
+		s.mu.Lock()
+		link := s.sessions[standby].links.Links[0]
+		link.Unplugged, link.Isolated = true, link.Networks
+		peers := s.choosePeers()
+		s.mu.Unlock()
+		if own, _, _ := strings.Cut(link.Networks[0], "/"); slices.Contains(peers[owner], own) || len(peers[standby]) == 0 {
+			t.Errorf("%s is unplugged, and the peers are %v", own, peers)
+		}
+		var got []health.Condition
+		l.conditions(func(c health.Condition) { got = append(got, c) })
+		if len(got) != 1 || got[0].Object != "node-"+standby || got[0].Severity != health.Degraded || !strings.Contains(got[0].What, "uplink") {
+			t.Errorf("%+v", got)
+		}
+	})
+}

@@ -119,6 +119,8 @@ func changing(n Node) Node {
 func TestAResourceLeavesANodeThatClientsCannotReach(t *testing.T) {
 	unplugged, drained := alive("a"), alive("a")
 	unplugged.Networks, drained.Drained = nil, true
+	crashed := alive("b")
+	crashed.Silent = 2 * time.Second
 	for name, c := range map[string]struct {
 		nodes []Node
 		moves int
@@ -130,6 +132,7 @@ func TestAResourceLeavesANodeThatClientsCannotReach(t *testing.T) {
 		"not if the network is down":       {[]Node{isolated("a"), isolated("b")}, 3, "t waits"},
 		"not before others could say so":   {[]Node{changing(isolated("a")), alive("b")}, 0, ""},
 		"not while the network comes back": {[]Node{isolated("a"), changing(alive("b"))}, 0, "t waits"},
+		"not for a peer that has crashed":  {[]Node{isolated("a"), crashed}, 0, "t waits"},
 		"however often it has moved":       {[]Node{isolated("a"), alive("b")}, 3, "t>b"},
 		"none is drained to such a node":   {[]Node{drained, isolated("b")}, 0, "t waits"},
 		"a dead node's goes to any":        {[]Node{dead("a"), isolated("b")}, 0, "t>b"},

@@ -4,7 +4,12 @@ import (
 	"fmt"
 	"net/netip"
 	"slices"
+	"time"
 )
+
+// reportLifetime is for how long a node's last heartbeat vouches for its networks. If a node has
+// crashed, its only peer reports isolation before that node's lease ends.
+const reportLifetime = 1500 * time.Millisecond
 
 // lacks returns the addresses of a resource under which clients cannot reach the node.
 func (n *Node) lacks(r *Resource) []netip.Addr {
@@ -69,7 +74,7 @@ func (d *decider) withBetterNetwork(r *Resource) []Node {
 		return nil
 	}
 	fit, failed, _ := d.candidates(r)
-	noBetter := func(n Node) bool { return n.Changing || len(n.lacks(r)) >= lacking }
+	noBetter := func(n Node) bool { return n.Changing || n.Silent >= reportLifetime || len(n.lacks(r)) >= lacking }
 	switch fit = slices.DeleteFunc(fit, noBetter); {
 	case !owner.isCutOff(r):
 		return slices.DeleteFunc(stable(fit), func(n Node) bool { return !d.mayMove(r) || len(n.Missed) > len(owner.Missed) })
