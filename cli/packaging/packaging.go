@@ -82,11 +82,13 @@ func (p Program) at(parts ...string) string { return path.Join(p.Prefix, path.Jo
 
 func (p Program) embedded() (files []File) {
 	for from, to := range folders {
-		entries, _ := embedded.ReadDir(from)
-		for _, e := range entries {
-			text := strings.ReplaceAll(read(from+"/"+e.Name()), "/usr/local/bin/", p.at("bin")+"/")
-			files = append(files, File{Path: p.at(to, e.Name()), Content: []byte(text)})
-		}
+		_ = fs.WalkDir(embedded, from, func(name string, e fs.DirEntry, _ error) error { // embedded files have no errors
+			if !e.IsDir() {
+				text := strings.ReplaceAll(read(name), "/usr/local/bin/", p.at("bin")+"/")
+				files = append(files, File{Path: p.at(to, strings.TrimPrefix(name, from)), Content: []byte(text)})
+			}
+			return nil
+		})
 	}
 	// The guide's service for high availability: the front ends' daemon does its work.
 	return append(files, File{Path: p.at(folders["systemd"], "shamand.service"), Link: "pstorage-targetd.service"})

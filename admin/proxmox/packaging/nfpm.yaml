@@ -32,5 +32,4 @@ contents:
   - {src: ../PVE/Storage/Custom/PStorage/*.pm, dst: /usr/share/perl5/PVE/Storage/Custom/PStorage/}
   - {src: lvm-filter, dst: /usr/lib/pstorage-proxmox/lvm-filter}
   - {src: 59-pstorage-proxmox.rules, dst: /usr/lib/udev/rules.d/59-pstorage-proxmox.rules}
-  - {src: targetd.conf, dst: /usr/lib/systemd/system/pstorage-targetd.service.d/proxmox.conf}
   - {src: ../../../cli/packaging/copyright, dst: /usr/share/doc/pstorage-proxmox/copyright}

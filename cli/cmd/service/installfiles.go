@@ -16,6 +16,7 @@ import (
 	"pstorage/cli/packaging"
 	"pstorage/cli/provision"
 	"pstorage/cli/systemd"
+	"pstorage/meta/discovery"
 )
 
 // InstallFilesCommand is for the Makefile and the packages' scripts.
@@ -89,5 +90,28 @@ func GeneratorCommand(env *cmdutil.Env) *cobra.Command {
 func runGenerator(_ context.Context, env *cmdutil.Env, args []string) error {
 	servers, err := host.ChunkServerUnits(env)
 	users, errDisks := provision.Users(env)
-	return errors.Join(err, errDisks, systemd.Generate(args[0], servers), systemd.GenerateDisks(args[0], users))
+	return errors.Join(err, errDisks, systemd.Generate(args[0], servers), systemd.GenerateDisks(args[0], users), orderAgainstMounts(env, args[0], servers))
+}
+
+// orderAgainstMounts adapts the order of the servers to the file systems that they are on. Network
+// file systems are mounted after the front ends have started, so nothing may wait for those.
+func orderAgainstMounts(env *cmdutil.Env, dir string, servers []systemd.Server) error {
+	table := provision.Fstab(env)
+	var errs []error
+	for _, s := range servers {
+		if _, network, _ := table.Above(s.Dir); network { // systemd reports a table that cannot be read
+			errs = append(errs, systemd.GenerateLateServer(dir, s.Dir))
+		}
+	}
+	settings, err := host.Settings(env)
+	if err != nil {
+		return err
+	}
+	services, _ := host.ReadServices(discovery.Paths(env.Root(), settings.Get("CLUSTER"))) // ChunkServerUnits has reported it
+	for _, s := range services {
+		if mounts, network, _ := table.Above(s.Dir); s.Kind == "mds" && !network {
+			errs = append(errs, systemd.GenerateMetadataMounts(dir, mounts))
+		}
+	}
+	return errors.Join(errs...)
 }

@@ -25,7 +25,6 @@ install_everything() {
     ln -s . $PVE_SHARED/local
     echo '{"ids":{"100":{"node":"a"}}}' >$PVE_SHARED/.vmlist
     echo '{"fast":{"pstorage-cluster":"local"}}' >$PVE_SHARED/storage.json
-    install -D $packaging/targetd.conf -m 644 /etc/systemd/system/pstorage-targetd.service.d/proxmox.conf
     install -D $packaging/59-pstorage-proxmox.rules -m 644 -t /etc/udev/rules.d
     udevadm control --reload
     modprobe nbd

@@ -1,0 +1,28 @@
+package systemd
+
+import (
+	"path/filepath"
+	"strings"
+)
+
+const fstab = "/etc/fstab"
+
+// GenerateLateServer writes a drop-in to a generator's directory, by which the front ends do not
+// wait for the chunk server in serverDir. It replaces the template's drop-in of the same name.
+func GenerateLateServer(dir, serverDir string) error {
+	return writeFile(filepath.Join(dir, ChunkServer(serverDir)+".d", "order.conf"), fstab, "# This server is on a network file system.\n")
+}
+
+// GenerateMetadataMounts writes a drop-in to a generator's directory, by which the metadata server
+// starts after local mounts and stops before them. systemd does not order those with "nofail".
+func GenerateMetadataMounts(dir string, mounts []string) error {
+	if len(mounts) == 0 {
+		return nil
+	}
+	var text strings.Builder
+	text.WriteString("[Unit]\n")
+	for _, mount := range mounts {
+		text.WriteString("After=" + escapePath(mount) + ".mount\n")
+	}
+	return writeFile(filepath.Join(dir, MetadataServer+".d", "02-pstorage-mounts.conf"), fstab, text.String())
+}
