@@ -117,7 +117,8 @@ func takeRing() *ring {
 	return r
 }
 
-// newRing creates a ring with the given setup flags. It fails if the kernel lacks the features.
+// newRing creates a ring with the given setup flags. It fails if the kernel lacks the features, or
+// does not let this process use the ring.
 func newRing(entries int, flags, features uint32) (*ring, error) {
 	p := ringParams{flags: flags}
 	fd, _, errno := unix.Syscall(unix.SYS_IO_URING_SETUP, uintptr(entries), uintptr(unsafe.Pointer(&p)), 0)
@@ -127,6 +128,10 @@ func newRing(entries int, flags, features uint32) (*ring, error) {
 	r, err := mapRing(int(fd), &p, features)
 	if err != nil {
 		return nil, errors.Join(err, unix.Close(int(fd)))
+	}
+	if errno := r.enter(0, 0, 0); errno != 0 { // a seccomp filter can deny this call alone
+		r.close()
+		return nil, errno
 	}
 	return r, nil
 }
