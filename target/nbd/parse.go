@@ -6,6 +6,10 @@ import (
 	"pstorage/blockstore/block"
 )
 
+// maxSkipped is the largest payload that is skipped. No client sends more, so a header that
+// announces more is corrupt, and the requests behind it would be taken for its payload.
+const maxSkipped = 4 * block.MaxTransfer
+
 // parseAll parses all complete requests in the receive buffer.
 func (c *conn) parseAll() error {
 	for {
@@ -115,7 +119,8 @@ func (c *conn) parse(h *header) (more bool, err error) {
 	return true, nil
 }
 
-// refuseRequest answers r with the refusal, after it has skipped the payload.
+// refuseRequest answers r with the refusal, after it has skipped the payload. It ends the connection
+// if the payload is too large for that.
 func (c *conn) refuseRequest(r *request, refusal error) error {
 	r.Err = refusal
 	if c.awaitRefusals() && c.overdue() {
@@ -123,6 +128,10 @@ func (c *conn) refuseRequest(r *request, refusal error) error {
 	}
 	if err := c.reserveReply(r, c.replySize(), 0); err != nil {
 		return err
+	}
+	if length := r.payload; length > maxSkipped {
+		c.answer(r)
+		return fmt.Errorf("payload of %d bytes: %w", length, errProtocol)
 	}
 	if r.payload > 0 {
 		c.refuse, c.skip = r, int64(r.payload)

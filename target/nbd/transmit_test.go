@@ -55,6 +55,14 @@ func TestPayloadOverTheMaximumIsSkipped(t *testing.T) {
 	p.alive()
 }
 
+func TestAnAbsurdPayloadIsRefusedBeforeItArrives(t *testing.T) {
+	_, path := start(t, demo(t), Limits{})
+	p := connect(t, path, "demo", false)
+	p.request(header{cmd: cmdWrite, cookie: 1, length: 1<<32 - 512}, nil)
+	p.wantSimple(nbdEINVAL, 1)
+	p.wantEnd()
+}
+
 func TestLargestRequestsWork(t *testing.T) {
 	s := newShelf().add("demo", block.NewMemory(64<<20), false)
 	_, path := start(t, s, Limits{ConnectionBytes: 1, TotalBytes: 1}) // raised to the minimum
