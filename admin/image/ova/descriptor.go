@@ -1,16 +1,21 @@
 package ova
 
 import (
-	"bytes"
 	"encoding/xml"
+	"fmt"
 	"io"
 	"regexp"
 	"slices"
 	"strconv"
 	"strings"
 
-	"golang.org/x/text/encoding/unicode"
-	"golang.org/x/text/transform"
+	"pstorage/internal/smallfile"
+)
+
+// Limits of a descriptor, which bound the time and memory for parsing it.
+const (
+	maxDepth    = 100
+	maxElements = 200_000
 )
 
 // Disk is a virtual disk of the descriptor.
@@ -50,24 +55,43 @@ type diskElement struct {
 	Units    string `xml:"capacityAllocationUnits,attr"`
 }
 
-// decode converts text to UTF-8. Editors on Windows add a byte order mark, or save UTF-16.
-func decode(text []byte) io.Reader {
-	return transform.NewReader(bytes.NewReader(text), unicode.BOMOverride(unicode.UTF8.NewDecoder()))
+// limitedTokens passes on the tokens of a descriptor within its limits.
+type limitedTokens struct {
+	decoder         *xml.Decoder
+	depth, elements int
+}
+
+// Token implements xml.TokenReader. The outer decoder matches the tags and resolves namespaces.
+func (l *limitedTokens) Token() (xml.Token, error) {
+	token, err := l.decoder.RawToken()
+	switch token.(type) {
+	case xml.StartElement:
+		l.depth++
+		l.elements++
+	case xml.EndElement:
+		l.depth--
+	}
+	if l.depth > maxDepth || l.elements > maxElements {
+		return nil, fmt.Errorf("it has more than %d elements or %d levels", maxElements, maxDepth)
+	}
+	return token, err
 }
 
 func parseDescriptor(text []byte) (disks []Disk, err error) {
-	decoder := xml.NewDecoder(decode(text))
+	decoder := xml.NewDecoder(strings.NewReader(strings.ToValidUTF8(smallfile.Text(text), "\ufffd")))
 	decoder.CharsetReader = func(_ string, decoded io.Reader) (io.Reader, error) { return decoded, nil }
 	var e envelope
-	if err := decoder.Decode(&e); err != nil {
+	if err := xml.NewTokenDecoder(&limitedTokens{decoder: decoder}).Decode(&e); err != nil {
 		return nil, invalid("cannot parse the descriptor: %v", err)
 	}
 	elements := append(e.Disks, e.OldDisks...)
 	if len(elements) == 0 || len(elements) > maxDisks {
 		return nil, invalid("the descriptor lists %d disks, but must list 1 to %d", len(elements), maxDisks)
 	}
+	values := properties{}
+	values.add(&e.content, e.defaultConfiguration())
 	for _, element := range elements {
-		element.Capacity = e.expand(element.Capacity)
+		element.Capacity = values.expand(element.Capacity)
 		d, err := element.resolve(e.Files)
 		d.Err = err
 		disks = append(disks, d)

@@ -15,6 +15,7 @@ import (
 	"strings"
 
 	"pstorage/admin/image"
+	"pstorage/internal/smallfile"
 )
 
 // ErrChecksum means that a file differs from its entry in the manifest.
@@ -32,12 +33,8 @@ var (
 )
 
 func parseManifest(text []byte) (manifest, error) {
-	text, err := io.ReadAll(decode(text))
-	if err != nil {
-		return nil, invalid("cannot read the manifest: %v", err)
-	}
 	m, number := manifest{}, 0
-	for line := range strings.Lines(string(text)) {
+	for line := range strings.Lines(smallfile.Text(text)) {
 		number++
 		line = strings.TrimSpace(line)
 		if fields := manifestLine.FindStringSubmatch(line); fields != nil {

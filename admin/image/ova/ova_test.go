@@ -101,6 +101,9 @@ func TestArchivesAsPeoplePackThem(t *testing.T) {
 		{sized(`<VirtualSystemCollection><ProductSection class="x"><Property key="all" value="1"/></ProductSection>` +
 			system(`<Property key="size" value="${x.all}"/>`) + `</VirtualSystemCollection>`), "blank 1024"},
 		{sized(system(`<Property key="size" value="${size}"/>`)), rawDisk + "falseinvalid OVA file: disk \"e\" has neither"},
+		{sized(strings.Repeat("<a>", maxDepth) + strings.Repeat("</a>", maxDepth)), "or 100 levels"},
+		{sized(strings.Repeat("<a/>", maxElements)), "more than 200000 elements"},
+		{[]string{"a.ovf", descriptor, "a.mf", "SHA1(b.img)=00\r" + sums + "\r", "a.img", rawDisk}, rawDisk + "true"},
 		{changed("DiskSection", "Section"), rawDisk + "false"},
 		{[]string{"a.ovf", descriptor, "a.mf", sums, "a.img", "8 bytes!"}, "does not match the manifest"},
 		{[]string{"a.ovf", descriptor, "a.mf", "SHA1(a.ovf)=00", "a.img", rawDisk}, `manifest for "a.ovf"`},
@@ -114,7 +117,7 @@ func TestArchivesAsPeoplePackThem(t *testing.T) {
 		{changed(`size="8"`, `compression="gzip"`), "not compressed with gzip"},
 	} {
 		if got, err := describe(t, pack(t, c.files...)); !strings.Contains(got+fmt.Sprint(err), c.want) {
-			t.Errorf("%q: %s, %v; want %s", c.files, got, err, c.want)
+			t.Errorf("%.500q: %s, %v; want %s", c.files, got, err, c.want)
 		}
 	}
 }

@@ -2,6 +2,7 @@ package ova
 
 import (
 	"cmp"
+	"fmt"
 	"slices"
 	"strings"
 )
@@ -36,14 +37,17 @@ type configurationElement struct {
 // maxIndirections bounds a chain of properties that refer to each other.
 const maxIndirections = 8
 
-// expand replaces ${KEY} by the value that a deployment with the defaults would give the property.
-func (e *envelope) expand(text string) string {
+// properties has the values that a deployment with the defaults would use, by key.
+type properties map[string]string
+
+// expand replaces ${KEY} by the value of the property.
+func (values properties) expand(text string) string {
 	for range maxIndirections {
 		key, isReference := strings.CutPrefix(strings.TrimSpace(text), "${")
 		if !isReference {
 			break
 		}
-		text = e.value(strings.TrimSuffix(key, "}"), e.defaultConfiguration())
+		text = values[strings.TrimSuffix(key, "}")]
 	}
 	return text
 }
@@ -59,22 +63,20 @@ func (e *envelope) defaultConfiguration() (id string) {
 	return id
 }
 
-// value returns the value of the outermost property with a key, which may be qualified by the class
-// and the instance of its product. It is empty if there is none.
-func (c *content) value(key, configuration string) string {
+// add adds each property under its key, and under the key qualified by the class and the instance
+// of its product. The outermost value wins.
+func (values properties) add(c *content, configuration string) {
 	for _, product := range c.Products {
 		for _, p := range product.Properties {
-			if key == p.Key || key == strings.Trim(product.Class+"."+p.Key+"."+product.Instance, ".") {
-				return p.value(configuration)
+			for _, key := range []string{p.Key, fmt.Sprintf("%.255s.%s.%.255s", product.Class, p.Key, product.Instance)} {
+				key = strings.Trim(key, ".")
+				values[key] = cmp.Or(values[key], p.value(configuration))
 			}
 		}
 	}
 	for _, inner := range slices.Concat(c.Collections, c.Systems) {
-		if value := inner.value(key, configuration); value != "" {
-			return value
-		}
+		values.add(&inner, configuration)
 	}
-	return ""
 }
 
 func (p *propertyElement) value(configuration string) string {
