@@ -70,13 +70,12 @@ func Inspect(ctx context.Context, file string, f Format) (size int64, names []st
 	if err := checkFileComplete(ctx, file, f.Name); err != nil {
 		return 0, nil, err
 	}
-	known := descriptors{}
-	if f.Name == "vmdk" {
-		if _, err := known.load(file, 0); err != nil {
-			return 0, nil, err
-		}
+	known, staged, err := stage(file, f)
+	if err != nil {
+		return 0, nil, err
 	}
-	out, err := run(ctx, nil, "info", "--backing-chain", "--output=json", "-f", f.Tool, file)
+	defer staged.remove()
+	out, err := run(ctx, nil, "info", "--backing-chain", "--output=json", "-f", f.Tool, staged.file)
 	if d, isVMDK := known[file]; isVMDK && !d.apart && len(d.extents) == 0 && errors.As(err, new(*exec.ExitError)) {
 		return 0, nil, fmt.Errorf("%s: %w", file, errExtent)
 	} else if err != nil {
@@ -90,6 +89,7 @@ func Inspect(ctx context.Context, file string, f Format) (size int64, names []st
 		return 0, nil, fmt.Errorf("%s is empty", file)
 	}
 	for i, one := range chain {
+		one.File = staged.original(one.File)
 		if i > 0 {
 			names = append(names, one.File)
 		}
@@ -200,7 +200,12 @@ func Read(ctx context.Context, file string, f Format, disk *os.File) error {
 	if err != nil {
 		return err
 	}
-	return read(ctx, []*os.File{disk}, file, f)
+	_, staged, err := stage(file, f)
+	if err != nil {
+		return err
+	}
+	defer staged.remove()
+	return read(ctx, []*os.File{disk}, staged.file, f)
 }
 
 func read(ctx context.Context, files []*os.File, name string, f Format) error {

@@ -12,13 +12,14 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+	"unicode/utf8"
 )
 
 // descriptorMark begins the text that describes a VMDK, in a file of its own or within the image.
 const descriptorMark = "# Disk DescriptorFile"
 
 // ErrElsewhere means that an image refers to files in other directories.
-var ErrElsewhere = errors.New("refers to a file in another directory; move that file next to the image")
+var ErrElsewhere = errors.New("refers to a file in another directory")
 
 // errExtent explains why the tool refuses a VMDK without a description.
 var errExtent = errors.New("the file is only one extent of a VMDK image; convert its descriptor, the .vmdk file without -s001 or -delta in its name")
@@ -29,6 +30,10 @@ type descriptor struct {
 	parent  string // the image that this one is based on
 	differs bool   // it is based on another image
 	apart   bool   // the description has a file of its own
+
+	id, parentID string // change with the contents of this image and of its parent
+	text         string // in UTF-8
+	foreign      bool   // the tool would not find the files under the names in the original text
 }
 
 // extent is a part of a disk, in a file.
@@ -42,6 +47,7 @@ type extent struct {
 var extentLine = regexp.MustCompile(`(?i)^(?:RW|RDONLY|NOACCESS)\s+(\d+)\s+(\w+)\s*(?:"([^"]*)")?\s*(\d*)`)
 
 func parseDescriptor(text string) (d descriptor) {
+	d.text = text
 	for line := range strings.Lines(text) {
 		line = strings.TrimSpace(line)
 		if m := extentLine.FindStringSubmatch(line); m != nil {
@@ -52,7 +58,10 @@ func parseDescriptor(text string) (d descriptor) {
 		}
 		name, value, _ := strings.Cut(line, "=")
 		switch name, value = strings.TrimSpace(name), strings.Trim(value, "\" \t"); {
+		case strings.EqualFold(name, "CID"):
+			d.id = value
 		case strings.EqualFold(name, "parentCID"):
+			d.parentID = value
 			d.differs = value != "" && !strings.EqualFold(value, "ffffffff")
 		case strings.EqualFold(name, "parentFileNameHint"):
 			d.parent = value
@@ -178,8 +187,10 @@ func (c imageFile) descriptor() (d descriptor, err error) {
 		apart = len(text) >= 20 && binary.LittleEndian.Uint64(text[12:]) == 0
 		_, text, err = c.embedded()
 	}
-	d = parseDescriptor(string(bytes.TrimRight(text, "\x00")))
+	original := string(bytes.TrimRight(text, "\x00"))
+	d = parseDescriptor(toUTF8(original))
 	d.apart = apart
+	d.foreign = d.text != original && (apart || d.differs)
 	return d, err
 }
 
@@ -196,6 +207,9 @@ func (known descriptors) load(file string, depth int) (d descriptor, err error) 
 		return d, nil
 	}
 	if d, err = describe(file); err == nil {
+		err = d.findParent(file)
+	}
+	if err == nil {
 		err = known.checkFiles(d, file, depth)
 	}
 	if err == nil {
@@ -213,9 +227,11 @@ func (known descriptors) checkFiles(d descriptor, file string, depth int) error 
 			continue // zeros, or the file itself, which may have been renamed
 		}
 		if elsewhere(e.file) {
-			return fmt.Errorf("%s: %s: %w", file, e.file, ErrElsewhere)
+			return fmt.Errorf("%s %w, %s; move that file next to the descriptor, and edit the descriptor to remove the path", file, ErrElsewhere, e.file)
 		}
-		if err := e.checkComplete(filepath.Join(filepath.Dir(file), e.file)); err != nil {
+		if err := e.checkComplete(filepath.Join(filepath.Dir(file), e.file)); errors.Is(err, os.ErrNotExist) && !utf8.ValidString(e.file) {
+			return fmt.Errorf("%w; the encoding of %s is unknown, so convert it to UTF-8", err, file)
+		} else if err != nil {
 			return err
 		}
 	}
@@ -224,8 +240,6 @@ func (known descriptors) checkFiles(d descriptor, file string, depth int) error 
 		return nil
 	case d.parent == "" || depth >= maxParents:
 		return fmt.Errorf("%s: %w", file, ErrParent)
-	case elsewhere(d.parent):
-		return fmt.Errorf("%s: %s: %w", file, d.parent, ErrElsewhere)
 	}
 	_, err := known.load(filepath.Join(filepath.Dir(file), d.parent), depth+1)
 	return err
