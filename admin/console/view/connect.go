@@ -50,6 +50,10 @@ func qemu(w Way) []Instruction {
 		return []Instruction{qemuTLS(w)}
 	case w.NBD != nil:
 		address = w.NBD.String()
+	case w.Spanning:
+		return append(linuxISCSI(w), Instruction{"QEMU's own initiator uses one path, which a failover puts on standby. " +
+			"Start the guest on the multipath device instead:",
+			"qemu-system-x86_64 -accel kvm -accel tcg -m 2G -drive file=/dev/mapper/DEVICE,format=raw,if=virtio,cache=none,discard=unmap"})
 	default:
 		address = "iscsi://" + w.Addresses[0] + "/" + w.Name + "/" + w.lun()
 	}
@@ -108,6 +112,32 @@ func chapSettings(w Way) (settings [][2]string) {
 	return settings
 }
 
+// multipathDevices is the section that the manual recommends for multipath.conf.
+const multipathDevices = `devices {
+    device {
+        vendor "PSTORAGE"
+        product "THIN-DISK"
+        path_grouping_policy group_by_prio
+        prio alua
+        hardware_handler "1 alua"
+        path_checker tur
+        failback immediate
+        path_selector "queue-length 0"
+        fast_io_fail_tmo 5
+        no_path_retry 24
+    }
+}`
+
+// linuxMultipath returns the step that precedes the login to several paths.
+func linuxMultipath(w Way, where string) []Instruction {
+	if len(w.Addresses) < 2 {
+		return nil
+	}
+	return []Instruction{{"The target has multiple paths. Install multipath-tools " + where + ", and configure it as root before you log in:",
+		"mkdir -p /etc/multipath/conf.d\ncat >/etc/multipath/conf.d/pstorage.conf <<'END'\ndefaults {\n    find_multipaths yes\n}\n" +
+			multipathDevices + "\nEND\nmodprobe dm_multipath\nsystemctl restart multipathd"}}
+}
+
 func linuxISCSI(w Way) []Instruction {
 	var s script
 	node := "iscsiadm -m node -T " + action.Shell(w.Name)
@@ -119,17 +149,19 @@ func linuxISCSI(w Way) []Instruction {
 	}
 	s.add(node + " -o update -n node.startup -v automatic")
 	s.add(node + " --login")
-	steps := []Instruction{{"Install open-iscsi. Then run these commands as root to log in now and at every boot:", s.String()},
-		{"Find the block device:", "udevadm settle; ls -l /dev/disk/by-path/*" + action.Shell(w.Name+"-lun-"+w.lun())}}
+	steps := append(linuxMultipath(w, "on the client"),
+		Instruction{"Install open-iscsi. Then run these commands as root to log in now and at every boot:", s.String()},
+		Instruction{"Find the block device:", "udevadm settle; ls -l /dev/disk/by-path/*" + action.Shell(w.Name+"-lun-"+w.lun())})
 	if len(w.Addresses) > 1 {
-		steps = append(steps, Instruction{"The target has multiple paths. Use the device that multipathd creates:", "multipath -ll"})
+		steps = append(steps, Instruction{"Use the device that multipathd creates from these paths:", "multipath -ll"})
 	}
 	return steps
 }
 
 var noStorageID = regexp.MustCompile(`[^a-z0-9]+`)
 
-func proxmox(w Way) (steps []Instruction) {
+func proxmox(w Way) []Instruction {
+	steps := linuxMultipath(w, "on every node")
 	if w.Account != "" {
 		var s script
 		for _, setting := range chapSettings(w) {
@@ -140,11 +172,11 @@ func proxmox(w Way) (steps []Instruction) {
 		steps = append(steps, Instruction{"On every node, configure the initiator's CHAP credentials:", s.String()})
 	}
 	id := strings.TrimRight("pstorage-"+noStorageID.ReplaceAllString(w.Name[strings.LastIndexByte(w.Name, ':')+1:], "-"), "-")
+	lvm := "pvesm add lvm " + id + "-lvm --vgname " + id + " --shared 1 --base \"$(pvesm list " + id + " | grep -o '^" + id + `:0\.0\.` + w.lun() + `\.[^ ]*')"`
 	return append(steps,
 		Instruction{"On one node, add the target to the datacenter:",
 			action.Shell("pvesm", "add", "iscsi", id, "--portal", w.Addresses[0], "--target", w.Name, "--content", "none")},
-		Instruction{"Create shared LVM storage on the LUN for guest disks. This overwrites the volume's data.",
-			"pvesm add lvm " + id + "-lvm --vgname " + id + " --shared 1 --base \"$(pvesm list " + id + " | grep -o '^" + id + `:0\.0\.` + w.lun() + `\.[^ ]*')"`})
+		Instruction{"Create shared LVM storage on the LUN for guest disks. This overwrites the volume's data.", lvm})
 }
 
 func esxi(w Way) []Instruction {

@@ -3,6 +3,7 @@ package view
 import (
 	"fmt"
 	"net/url"
+	"os"
 	"slices"
 	"strings"
 	"testing"
@@ -110,6 +111,33 @@ func TestConnectSaysWhoSeesALUN(t *testing.T) {
 	for volume, want := range map[string]string{"open": "[] false", "offline": "[] true", "masked": "[backup:ro] false", "hidden": "[none] false"} {
 		_, ways := s.Ways(NewVolumes([]views.Volume{{Name: volume}}, &views.Status{})[0])
 		expect(t, fmt.Sprint(ways[0].Groups, ways[0].Offline), want)
+	}
+}
+
+func TestInstructionsForPathsThroughSeveralHostsUseMultipath(t *testing.T) {
+	portals := []views.Portal{{Address: "192.0.2.1", Host: "a", State: "standby"}, {Address: "192.0.2.2", Host: "b"}}
+	s := Serving{Targets: []views.Target{{IQN: "iqn.t", Portals: portals, LUNs: []views.LUN{{Volume: "lun"}}}}}
+	_, ways := s.Ways(NewVolumes([]views.Volume{{Name: "lun"}}, &views.Status{})[0])
+	expect(t, ways[0].Label(), "192.0.2.2:3260, 192.0.2.1:3260 iqn.t")
+	for _, c := range Clients {
+		if !c.ISCSI {
+			continue
+		}
+		text := strings.ToLower(fmt.Sprint(c.Steps(ways[0])))
+		if strings.Contains(text, "iscsi://") || !strings.Contains(text, "multipath") && !strings.Contains(text, "alua") {
+			t.Errorf("%s: %s", c.Name, text)
+		}
+	}
+}
+
+func TestTheMultipathSettingsAreThoseOfTheManual(t *testing.T) {
+	manual, err := os.ReadFile("../../../docs/how-to/iscsi.md")
+	if err != nil {
+		t.Fatal(err)
+	}
+	words := func(text string) string { return strings.Join(strings.Fields(text), " ") }
+	if !strings.Contains(words(string(manual)), words(multipathDevices)) {
+		t.Errorf("the manual lacks %s", multipathDevices)
 	}
 }
 

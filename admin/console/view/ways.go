@@ -29,7 +29,8 @@ type FrontEnd struct {
 type Way struct {
 	Host      string   // that serves it; empty: the address moves between hosts
 	NBD       *url.URL // nil: it is iSCSI
-	Addresses []string // HOST:PORT, one for each path
+	Addresses []string // HOST:PORT, one for each path; active ones first
+	Spanning  bool     // only the paths through one host are active, so clients need multipath software
 	Name      string   // of the export or the target
 	LUN       uint32
 	Account   string   // for CHAP
@@ -82,7 +83,12 @@ func (s Serving) Ways(v *Volume) (overNBD, overISCSI []Way) {
 		if !lun.IsOpen() {
 			way.Groups = lun.GroupList()
 		}
-		way.Addresses = views.Map(t.Portals, func(p views.Portal) string { return withPort(p.Address, iscsiPort) })
+		way.Spanning = slices.ContainsFunc(t.Portals, func(p views.Portal) bool { return p.Host != t.Portals[0].Host })
+		rank := func(p views.Portal) int {
+			return slices.Index([]bool{p.State == "", p.State == "non-optimized", true}, true)
+		}
+		portals := slices.SortedStableFunc(slices.Values(t.Portals), func(a, b views.Portal) int { return rank(a) - rank(b) })
+		way.Addresses = views.Map(portals, func(p views.Portal) string { return withPort(p.Address, iscsiPort) })
 		return nil, []Way{way}
 	}
 	exports := slices.DeleteFunc(slices.Clone(s.Exports), func(e views.NBDExport) bool { return e.Volume != v.Name || e.Snapshot != "" })
