@@ -11,6 +11,8 @@ import (
 	"strings"
 
 	"gopkg.in/ini.v1"
+
+	"pstorage/internal/smallfile"
 )
 
 // WithEnvironment fills the empty fields of an S3 location from the AWS_* environment variables,
@@ -38,7 +40,7 @@ func (l Location) WithEnvironment() (Location, error) {
 	l.Addressing = cmp.Or(l.Addressing, profile["services.s3.addressing_style"], profile["s3.addressing_style"], profile["addressing_style"])
 	l.Region = cmp.Or(l.Region, os.Getenv("AWS_REGION"), os.Getenv("AWS_DEFAULT_REGION"), profile["region"])
 	if bundle := cmp.Or(os.Getenv("AWS_CA_BUNDLE"), profile["ca_bundle"]); bundle != "" && len(l.CA) == 0 {
-		if l.CA, err = os.ReadFile(bundle); err != nil {
+		if l.CA, err = smallfile.Read(bundle, smallfile.DefaultLimit); err != nil {
 			return l, fmt.Errorf("cannot read the CA bundle: %w", err)
 		}
 	}
@@ -85,14 +87,14 @@ func readShared(variable, base string) (map[string]map[string]string, error) {
 	if home, err := os.UserHomeDir(); path == "" && err == nil {
 		path = filepath.Join(home, ".aws", base)
 	}
-	text, err := os.ReadFile(path)
+	text, err := smallfile.ReadText(path, smallfile.DefaultLimit)
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil, nil
 	}
 	if err != nil {
 		return nil, fmt.Errorf("cannot read the AWS profile: %w", err)
 	}
-	file, err := ini.LoadSources(ini.LoadOptions{AllowNestedValues: true, SpaceBeforeInlineComment: true, InsensitiveKeys: true}, text)
+	file, err := ini.LoadSources(ini.LoadOptions{AllowNestedValues: true, SpaceBeforeInlineComment: true, InsensitiveKeys: true}, []byte(text))
 	if err != nil {
 		// The parser's error quotes the line, which may hold a secret.
 		return nil, fmt.Errorf("cannot read the AWS profile: %s is not a valid INI file", path)

@@ -126,3 +126,15 @@ func TestWithEnvironment(t *testing.T) {
 	_, err = objects.Location{URL: home}.WithEnvironment()
 	must(t, err) // a directory needs no profile
 }
+
+func TestLinesOfAProfileMayEndInCRAlone(t *testing.T) {
+	config := filepath.Join(t.TempDir(), "config")
+	must(t, os.WriteFile(config, []byte("# AWS\r[profile p]\rs3 =\r  addressing_style = path\r"), 0o600))
+	t.Setenv("AWS_CONFIG_FILE", config)
+	t.Setenv("AWS_SHARED_CREDENTIALS_FILE", config+".missing")
+	t.Setenv("AWS_PROFILE", "p")
+	l, err := objects.Location{URL: "s3://b"}.WithEnvironment()
+	if must(t, err); l.Addressing != objects.PathStyle {
+		t.Errorf("the addressing style is %q", l.Addressing)
+	}
+}

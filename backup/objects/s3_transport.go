@@ -60,9 +60,9 @@ func newTransport(ca []byte) (*transport, error) {
 }
 
 // withoutBOM converts PEM text as Windows tools save it, in UTF-8 or UTF-16 with a byte order mark.
-// Concatenated files have several marks.
+// Concatenated files have several marks, which smallfile.Text would leave.
 func withoutBOM(pem []byte) []byte {
-	return []byte(strings.NewReplacer("\xef\xbb\xbf", "", "\xff\xfe", "", "\xfe\xff", "", "\x00", "").Replace(string(pem)))
+	return []byte(strings.NewReplacer("\xef\xbb\xbf", "", "\xff\xfe", "", "\xfe\xff", "", "\x00", "", "\r", "\n").Replace(string(pem)))
 }
 
 func limitUnsent(_, _ string, conn syscall.RawConn) error {

@@ -171,7 +171,7 @@ func Read(env *cmdutil.Env, path string) (luks.Ring, error) {
 	if err != nil {
 		return nil, fmt.Errorf("cannot read the disk key: %w", err)
 	}
-	keys, err := luks.Parse(smallfile.Decode(text), env.Cluster)
+	keys, err := luks.Parse(smallfile.Text(text), env.Cluster)
 	if err != nil {
 		return nil, cmdutil.Usagef("%s: %w", path, err)
 	}

@@ -3,7 +3,6 @@
 package host
 
 import (
-	"bufio"
 	"errors"
 	"fmt"
 	"io/fs"
@@ -140,7 +139,7 @@ func AppendLine(path, line string) error {
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return err
 	}
-	text := smallfile.Decode(before)
+	text := smallfile.Text(before)
 	if text != "" && !strings.HasSuffix(text, "\n") {
 		line = "\n" + line
 	}
@@ -157,17 +156,16 @@ func AppendLine(path, line string) error {
 
 // ReadServices reads services.list. If several lines have the same directory, the last one counts.
 func ReadServices(l discovery.Layout) ([]Service, error) {
-	file, err := os.Open(ServicesFile(l))
+	text, err := smallfile.ReadText(ServicesFile(l), smallfile.DefaultLimit)
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil, nil
 	}
 	if err != nil {
 		return nil, err
 	}
-	defer file.Close()
 	var found []Service
-	for lines := bufio.NewScanner(smallfile.NewDecoder(file)); lines.Scan(); {
-		if s, ok := parseService(lines.Text()); ok {
+	for line := range strings.Lines(text) {
+		if s, ok := parseService(strings.TrimRight(line, "\r\n")); ok {
 			found = append(without(found, s.Dir), s)
 		}
 	}

@@ -95,7 +95,7 @@ func readTrusted(path string) (string, error) {
 		return "", fmt.Errorf("%s is larger than %d bytes", path, maxFile)
 	}
 	text, err := io.ReadAll(io.LimitReader(f, maxFile))
-	return smallfile.Decode(text), err
+	return smallfile.Text(text), err
 }
 
 // trusted refuses a file that others than root and this process's user can change.

@@ -161,3 +161,10 @@ func FuzzParse(f *testing.F) {
 		}
 	})
 }
+
+func TestLinesMayEndInCRAlone(t *testing.T) {
+	all, err := FromFile(write(t, filepath.Join(t.TempDir(), FileName), "# alerts\rsyslog warning udp://127.0.0.1:9\r", 0o600), "pcs1")()
+	if err != nil || len(all) != 1 {
+		t.Errorf("%v, %v", all, err)
+	}
+}

@@ -13,6 +13,7 @@ import (
 	"io"
 	"io/fs"
 	"os"
+	"strings"
 
 	"golang.org/x/text/encoding/unicode"
 	"golang.org/x/text/transform"
@@ -42,14 +43,20 @@ func Read(path string, limit int64) ([]byte, error) {
 	return data, nil
 }
 
-// ReadText is Read followed by Decode, for files that people edit.
+// ReadText is Read followed by Text, for files that people edit.
 func ReadText(path string, limit int64) (string, error) {
 	data, err := Read(path, limit)
-	return Decode(data), err
+	return Text(data), err
 }
 
+var lineEnds = strings.NewReplacer("\r\n", "\r\n", "\r", "\n")
+
+// Text is Decode for files of lines. A line that ends in CR alone gets LF instead, because the whole
+// file would otherwise be one line, and often a comment.
+func Text(data []byte) string { return lineEnds.Replace(Decode(data)) }
+
 // Decode removes a byte order mark, and converts UTF-16 with such a mark, as Windows saves it, to
-// UTF-8. Other content and line endings stay as they are.
+// UTF-8. Other content and line endings stay as they are, as a password requires.
 func Decode(data []byte) string {
 	text, _, _ := transform.Bytes(decoder(), data) // it replaces invalid UTF-16, and never fails
 	return string(text)

@@ -58,5 +58,5 @@ func Read(r io.Reader) (*License, error) {
 	if err != nil {
 		return nil, err
 	}
-	return Parse(string(text))
+	return Parse(smallfile.Text(text))
 }

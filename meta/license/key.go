@@ -33,11 +33,11 @@ func CreateKey(path string) error {
 
 // ReadKey reads a key that CreateKey has made, or openssl genpkey -algorithm ed25519.
 func ReadKey(path string) (ed25519.PrivateKey, error) {
-	text, err := smallfile.Read(path, smallfile.DefaultLimit)
+	text, err := smallfile.ReadText(path, smallfile.DefaultLimit)
 	if err != nil {
 		return nil, err
 	}
-	if block, _ := pem.Decode([]byte(smallfile.Decode(text))); block != nil {
+	if block, _ := pem.Decode([]byte(text)); block != nil {
 		parsed, _ := x509.ParsePKCS8PrivateKey(block.Bytes)
 		if key, ok := parsed.(ed25519.PrivateKey); ok {
 			return key, nil
