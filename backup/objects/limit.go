@@ -30,6 +30,14 @@ type limited struct {
 	limiter *rate.Limiter
 }
 
+// unwrap returns a store without its limit.
+func unwrap(s Store) Store {
+	if l, wrapped := s.(*limited); wrapped {
+		return l.Store
+	}
+	return s
+}
+
 func (l *limited) Put(ctx context.Context, key string, data []byte) error {
 	return l.transfer(ctx, func(ctx context.Context) (int, error) {
 		return len(data), l.Store.Put(ctx, key, data)

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"iter"
 	"maps"
+	"net/http"
 	"slices"
 	"strings"
 	"sync"
@@ -15,6 +16,9 @@ import (
 
 // history is a read-only view of a versioned bucket at a time in the past. It shows objects that
 // were deleted or overwritten since. The first request lists all versions.
+//
+// Ceph dates a version that is no longer current by the last renewal of its lock. There, the view
+// also has each such version that may have existed at its time (see AsOf).
 type history struct {
 	bucket *bucket
 	at     time.Time
@@ -29,6 +33,15 @@ type version struct {
 	Info
 	id      string
 	deleted bool // it is a delete marker
+}
+
+// AsOf returns the time of a view of the past, or zero for any other store. If a view lists an
+// object with a later date, the server does not know when that object was created.
+func AsOf(s Store) time.Time {
+	if h, ok := unwrap(s).(*history); ok {
+		return h.at
+	}
+	return time.Time{}
 }
 
 func openHistory(l Location) (Store, error) {
@@ -63,21 +76,53 @@ func (h *history) load(ctx context.Context) error {
 }
 
 func (h *history) listVersions(ctx context.Context, client minio.Core) (map[string]version, error) {
-	b, found := h.bucket, map[string]version{}
+	b, found, next := h.bucket, map[string]version{}, map[string]version{}
 	for o := range client.ListObjectsIter(ctx, b.name, minio.ListObjectsOptions{Prefix: b.prefix, Recursive: true, WithVersions: true}) {
 		if o.Err != nil {
 			return nil, o.Err
 		}
 		key, below := strings.CutPrefix(o.Key, b.prefix)
-		if !below || CheckKey(key) != nil || o.LastModified.After(h.at) {
+		if !below || CheckKey(key) != nil {
 			continue
 		}
 		// Times may have a resolution of a second. The server lists the newer of two versions first.
-		if other, known := found[key]; !known || o.LastModified.After(other.Modified) {
-			found[key] = version{Info{key, o.Size, o.LastModified}, o.VersionID, o.IsDeleteMarker}
+		v := version{Info{key, o.Size, o.LastModified}, o.VersionID, o.IsDeleteMarker}
+		if !v.Modified.After(h.at) {
+			if other, known := found[key]; !known || v.Modified.After(other.Modified) {
+				found[key] = v
+			}
+		} else if other, known := next[key]; !o.IsLatest && (!known || !v.Modified.After(other.Modified)) {
+			next[key] = v
 		}
 	}
-	return found, ctx.Err() // the library ends a canceled listing as if it were complete
+	if err := ctx.Err(); err != nil { // the library ends a canceled listing as if it were complete
+		return nil, err
+	}
+	maps.DeleteFunc(next, func(key string, v version) bool {
+		then, known := found[key]
+		return v.deleted || known && !then.deleted
+	})
+	redated, err := h.redates(ctx, client, next)
+	if redated {
+		maps.Copy(found, next)
+	}
+	return found, err
+}
+
+// redates reports whether the server is Ceph's, which marks every object that it sends.
+func (h *history) redates(ctx context.Context, client minio.Core, versions map[string]version) (bool, error) {
+	for _, v := range versions {
+		body, _, header, err := client.GetObject(ctx, h.bucket.name, h.bucket.prefix+v.Key, minio.GetObjectOptions{VersionID: v.id})
+		if err == nil {
+			_ = body.Close()
+			return header.Get("X-Rgw-Object-Type") != "", nil
+		} else if isTemporary(err) {
+			return false, err
+		} else if responseOf(err).StatusCode != http.StatusNotFound { // a version that the view needs reports the error
+			break
+		}
+	}
+	return false, nil
 }
 
 func (h *history) versionOf(ctx context.Context, key string) (string, error) {

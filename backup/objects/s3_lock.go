@@ -46,10 +46,7 @@ func LockerOf(ctx context.Context, s Store) (*Locker, error) {
 
 // bucketOf returns nil if a store is not a bucket.
 func bucketOf(s Store) *bucket {
-	if l, wrapped := s.(*limited); wrapped {
-		s = l.Store
-	}
-	b, _ := s.(*bucket)
+	b, _ := unwrap(s).(*bucket)
 	return b
 }
 

@@ -96,13 +96,20 @@ func (r *Repository) getJSON(ctx context.Context, key string, v any) error {
 	return nil
 }
 
-// load reads a manifest. It returns nil if the backup has been deleted.
+// load reads a manifest. It returns nil if the backup has been deleted, or is newer than a view of
+// the past.
 func (r *Repository) load(ctx context.Context, listed root) (*Backup, error) {
 	var m manifest
 	n := listed.name
 	err := r.getJSON(ctx, backupsDir+n.String(), &m)
 	if err == nil && (m.Size < 0 || m.Size > MaxVolumeSize) {
 		err = damaged("backup %v has an invalid size", n.id)
+	}
+	if at := objects.AsOf(r.store); !at.IsZero() && listed.modified.After(at) { // only the manifest knows its date
+		if errors.Is(err, ErrDamaged) || m.Created.After(at) {
+			return nil, nil
+		}
+		listed.modified = m.Created
 	}
 	switch {
 	case errors.Is(err, objects.ErrNotFound):

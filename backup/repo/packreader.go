@@ -80,9 +80,12 @@ func (r *Repository) locate(ctx context.Context, id packID) (packVersion, error)
 	if len(packs[id]) == 0 {
 		return packVersion{}, objects.ErrNotFound
 	}
-	smallest := packs[id][0]
-	blobs, err := r.readTable(ctx, id, smallest)
-	return packVersion{smallest.Key, blobs}, err
+	version := packs[id][0]
+	if !objects.AsOf(r.store).IsZero() { // the view may include the smaller versions of later prunes
+		version = packs[id][len(packs[id])-1]
+	}
+	blobs, err := r.readTable(ctx, id, version)
+	return packVersion{version.Key, blobs}, err
 }
 
 // packVersions has the versions of each pack, the smallest first. The order is the same for every
