@@ -78,6 +78,36 @@ func TestAScheduleRenewsTheObjectLocksOfItsPacks(t *testing.T) {
 	})
 }
 
+func TestABucketThatIsNotMeantToLockRaisesNoWarning(t *testing.T) {
+	c, ctx := admintest.Start(t, 0).Admin, t.Context()
+	proxy := s3.NewProxy(s3.NewFake())
+	endpoint, stop := proxy.Listen()
+	defer stop()
+	o := admin.RepositoryOptions{Name: "vault", Location: s3.Admin.Location(endpoint, "s3://"+s3.Bucket), Password: []byte("secret")}
+	ok(admin.InitRepository(ctx, o))
+	ok(c.Register(ctx, admin.Registration{RepositoryOptions: o}))
+	proxy.Inject(s3.Always(func(w http.ResponseWriter, r *http.Request, next http.Handler) {
+		if r.URL.Query().Has("object-lock") {
+			s3.Denied(w, r, next)
+		} else {
+			next.ServeHTTP(w, r)
+		}
+	}))
+	spec := ok(proto.Marshal(&metapb.VerifyJob{Repository: "vault", RenewLocks: true, PlannedUnix: time.Now().Unix()}))
+	check(c.BackupHandlers(admin.OpenRepository)[backups.VerifyJobs].Run(ctx, spec, func(int64, int64) {}))
+	for _, silenced := range []bool{false, true} {
+		r := ok(c.Registration(ctx, "vault"))
+		r.NoObjectLock = silenced
+		ok(c.Register(ctx, *r))
+		eventually.Succeeds(t, time.Minute, func() error {
+			if status := ok(ok(c.Conn()).Meta.Status(ctx, &metapb.StatusRequest{})).String(); strings.Contains(status, "backup-not-locked") == silenced {
+				return fmt.Errorf("silenced is %v: %s", silenced, status)
+			}
+			return nil
+		})
+	}
+}
+
 func TestLocksThatTheCredentialsCannotSeeAreReportedUntilTheyCan(t *testing.T) {
 	c, ctx := admintest.Start(t, 0).Admin, t.Context()
 	proxy := s3.NewProxy(s3.NewFake())

@@ -78,11 +78,16 @@ func (c *Client) RegisteredRepository(ctx context.Context, name string) (none vi
 	return none, Errorf(NotFound, "no backup repository is registered as %q; the cluster has %s", name, names)
 }
 
+// noObjectLockLevel is the metadata level that stores Registration.NoObjectLock.
+const noObjectLockLevel = 15
+
 // Registration is a registered repository with its secrets.
 type Registration struct {
 	RepositoryOptions
 	// AppendOnly stops the cluster from applying retention and from pruning.
 	AppendOnly bool
+	// NoObjectLock states that the bucket is not meant to lock objects, which ends that warning.
+	NoObjectLock bool
 
 	revision uint64
 }
@@ -106,7 +111,7 @@ func (c *Client) Registration(ctx context.Context, name string) (*Registration, 
 
 func newRegistration(access *metapb.BackupAccess) *Registration {
 	r, secrets := access.GetRepository(), access.GetSecrets()
-	return &Registration{AppendOnly: r.GetAppendOnly(), revision: r.GetRevision(), RepositoryOptions: RepositoryOptions{
+	return &Registration{AppendOnly: r.GetAppendOnly(), NoObjectLock: r.GetNoObjectLock(), revision: r.GetRevision(), RepositoryOptions: RepositoryOptions{
 		Name: r.GetName(), ID: r.GetId(), Password: secrets.GetPassword(),
 		Location: objects.Location{URL: r.GetLocation(), Endpoint: r.GetEndpoint(), Region: r.GetRegion(), CA: r.GetCa(), Addressing: r.GetAddressing(),
 			AccessKey: secrets.GetAccessKey(), SecretKey: secrets.GetSecretKey(), SessionToken: secrets.GetSessionToken()}}}
@@ -116,7 +121,7 @@ func (r Registration) access() *metapb.BackupAccess {
 	l := r.Location
 	return &metapb.BackupAccess{
 		Repository: &metapb.BackupRepository{Name: r.Name, Id: r.ID, Location: l.URL, Endpoint: l.Endpoint, Region: l.Region, Ca: l.CA,
-			Addressing: l.Addressing, AppendOnly: r.AppendOnly, Revision: r.revision},
+			Addressing: l.Addressing, AppendOnly: r.AppendOnly, NoObjectLock: r.NoObjectLock, Revision: r.revision},
 		Secrets: &metapb.BackupSecrets{Password: r.Password, AccessKey: l.AccessKey, SecretKey: l.SecretKey, SessionToken: l.SessionToken}}
 }
 
@@ -180,6 +185,11 @@ func (c *Client) storeRegistration(ctx context.Context, r Registration) (views.R
 			c.notify(Warning, "schedules will choose the addressing style automatically: %v", err) // it may come from the AWS profile
 			r.Location.Addressing = ""
 		} else if err != nil {
+			return views.RegisteredRepository{}, err
+		}
+	}
+	if r.NoObjectLock {
+		if err := c.requireLevel(ctx, noObjectLockLevel, "--no-object-lock"); err != nil {
 			return views.RegisteredRepository{}, err
 		}
 	}

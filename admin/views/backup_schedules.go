@@ -56,6 +56,7 @@ type RegisteredRepository struct {
 	DamagedBackups uint32    `json:"damaged_backups"`
 	Problem        string    `json:"problem,omitempty"`     // the first one that the last verification found
 	LockedUntil    time.Time `json:"locked_until,omitzero"` // by the cluster's last renewal of object locks
+	NoObjectLock   bool      `json:"no_object_lock,omitempty"`
 }
 
 // NewRegisteredRepository converts a repository to its view.
@@ -64,7 +65,7 @@ func NewRegisteredRepository(r *metapb.BackupRepository) RegisteredRepository {
 	return RegisteredRepository{Name: r.Name, ID: r.Id, Location: r.Location, Endpoint: r.Endpoint, Region: r.Region, AppendOnly: r.AppendOnly,
 		Schedules: append([]string{}, r.Schedules...), Changed: Time(r.ChangedUnix), Pruned: Time(r.PrunedUnix), PruneError: r.PruneError,
 		Addressing: r.Addressing, Verified: Time(v.GetTimeUnix()), VerifyError: v.GetError(), DataVerified: v.GetDataDone(),
-		DamagedBackups: v.GetDamaged(), Problem: v.GetProblem(), LockedUntil: Time(v.GetLockedUntilUnix())}
+		DamagedBackups: v.GetDamaged(), Problem: v.GetProblem(), LockedUntil: Time(v.GetLockedUntilUnix()), NoObjectLock: r.NoObjectLock}
 }
 
 // BackupRetention says how many backups a schedule keeps of each volume.

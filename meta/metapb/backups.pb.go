@@ -72,9 +72,10 @@ type BackupRepository struct {
 	ChangedUnix   int64                   `protobuf:"varint,9,opt,name=changed_unix,json=changedUnix,proto3" json:"changed_unix,omitempty"`
 	PrunedUnix    int64                   `protobuf:"varint,10,opt,name=pruned_unix,json=prunedUnix,proto3" json:"pruned_unix,omitempty"`
 	PruneError    string                  `protobuf:"bytes,11,opt,name=prune_error,json=pruneError,proto3" json:"prune_error,omitempty"`
-	Schedules     []string                `protobuf:"bytes,12,rep,name=schedules,proto3" json:"schedules,omitempty"`       // only in replies
-	Addressing    string                  `protobuf:"bytes,13,opt,name=addressing,proto3" json:"addressing,omitempty"`     // of the bucket: path, virtual, or empty for automatic
-	Verification  *RepositoryVerification `protobuf:"bytes,14,opt,name=verification,proto3" json:"verification,omitempty"` // only in replies
+	Schedules     []string                `protobuf:"bytes,12,rep,name=schedules,proto3" json:"schedules,omitempty"`                              // only in replies
+	Addressing    string                  `protobuf:"bytes,13,opt,name=addressing,proto3" json:"addressing,omitempty"`                            // of the bucket: path, virtual, or empty for automatic
+	Verification  *RepositoryVerification `protobuf:"bytes,14,opt,name=verification,proto3" json:"verification,omitempty"`                        // only in replies
+	NoObjectLock  bool                    `protobuf:"varint,17,opt,name=no_object_lock,json=noObjectLock,proto3" json:"no_object_lock,omitempty"` // needs metadata level 15
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -205,6 +206,13 @@ func (x *BackupRepository) GetVerification() *RepositoryVerification {
 		return x.Verification
 	}
 	return nil
+}
+
+func (x *BackupRepository) GetNoObjectLock() bool {
+	if x != nil {
+		return x.NoObjectLock
+	}
+	return false
 }
 
 type RepositoryVerification struct {
@@ -2181,7 +2189,7 @@ var File_meta_metapb_backups_proto protoreflect.FileDescriptor
 const file_meta_metapb_backups_proto_rawDesc = "" +
 	"\n" +
 	"\x19meta/metapb/backups.proto\x12\x10pstorage.meta.v1\"\x10\n" +
-	"\x0eBackupsChanged\"\xc4\x03\n" +
+	"\x0eBackupsChanged\"\xea\x03\n" +
 	"\x10BackupRepository\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x0e\n" +
 	"\x02id\x18\x02 \x01(\tR\x02id\x12\x1a\n" +
@@ -2202,7 +2210,8 @@ const file_meta_metapb_backups_proto_rawDesc = "" +
 	"\n" +
 	"addressing\x18\r \x01(\tR\n" +
 	"addressing\x12L\n" +
-	"\fverification\x18\x0e \x01(\v2(.pstorage.meta.v1.RepositoryVerificationR\fverification\"\xc8\x01\n" +
+	"\fverification\x18\x0e \x01(\v2(.pstorage.meta.v1.RepositoryVerificationR\fverification\x12$\n" +
+	"\x0eno_object_lock\x18\x11 \x01(\bR\fnoObjectLock\"\xc8\x01\n" +
 	"\x16RepositoryVerification\x12\x1b\n" +
 	"\ttime_unix\x18\x01 \x01(\x03R\btimeUnix\x12\x14\n" +
 	"\x05error\x18\x02 \x01(\tR\x05error\x12\x1b\n" +

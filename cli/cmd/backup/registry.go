@@ -97,7 +97,7 @@ func repoListCommand(env *cmdutil.Env) *cobra.Command {
 // repoChanges are the flags of "repo set".
 type repoChanges struct {
 	repositoryFlags
-	credentials, appendOnly bool
+	credentials, appendOnly, noObjectLock bool
 }
 
 func repoSetCommand(env *cmdutil.Env) *cobra.Command {
@@ -118,12 +118,13 @@ finish with the old credentials, and failed ones are retried at once.`,
 	f.addLocation(cmd)
 	cmd.Flags().BoolVar(&f.credentials, "s3-credentials", false, "replace the S3 credentials with those in the environment or the AWS profile")
 	cmd.Flags().BoolVar(&f.appendOnly, "append-only", false, appendOnlyUsage)
+	cmd.Flags().BoolVar(&f.noObjectLock, "no-object-lock", false, "the bucket is not meant to lock objects: ends the warning backup-not-locked")
 	return cmd
 }
 
 func (f *repoChanges) apply(ctx context.Context, c *admin.Client, name string, changed func(flag string) bool) (none views.RegisteredRepository, _ error) {
 	changesS3 := f.credentials || slices.ContainsFunc([]string{"s3-endpoint", "s3-region", "s3-ca", "s3-addressing"}, changed)
-	if f.repo+f.passwordFile == "" && !changesS3 {
+	if f.repo+f.passwordFile == "" && !changesS3 && !changed("no-object-lock") {
 		if !changed("append-only") {
 			return none, cmdutil.Usagef("specify a setting to change, such as --s3-credentials")
 		}
@@ -135,6 +136,9 @@ func (f *repoChanges) apply(ctx context.Context, c *admin.Client, name string, c
 	}
 	if changed("append-only") {
 		r.AppendOnly = f.appendOnly
+	}
+	if changed("no-object-lock") {
+		r.NoObjectLock = f.noObjectLock
 	}
 	if f.passwordFile != "" {
 		passwords, err := cmdutil.ReadPasswordFile(f.passwordFile)

@@ -112,6 +112,8 @@ func TestARegisteredRepositoryAndItsSchedule(t *testing.T) {
 	r.expect("backup schedule run s", ok, "backed up 1 volume")
 	r.expect("backup list --repo offsite --json", ok, `"schedule": "s"`)
 	r.expect("backup repo list --json", ok, `"append_only": true`)
+	r.expect("backup repo set offsite --no-object-lock", ok, "changed")
+	r.expect("backup repo list --json", ok, `"no_object_lock": true`)
 	r.expect("backup jobs", ok, "JOB")
 	r.expect("get-event", ok, "")
 

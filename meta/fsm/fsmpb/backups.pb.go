@@ -39,6 +39,7 @@ type BackupRepository struct {
 	Pruning       *Pruning               `protobuf:"bytes,11,opt,name=pruning,proto3" json:"pruning,omitempty"`
 	Addressing    string                 `protobuf:"bytes,600,opt,name=addressing,proto3" json:"addressing,omitempty"` // of the bucket: path, virtual, or empty for automatic
 	Verification  *Verification          `protobuf:"bytes,601,opt,name=verification,proto3" json:"verification,omitempty"`
+	NoObjectLock  bool                   `protobuf:"varint,897,opt,name=no_object_lock,json=noObjectLock,proto3" json:"no_object_lock,omitempty"` // the administrator knows that the bucket locks nothing
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -162,6 +163,13 @@ func (x *BackupRepository) GetVerification() *Verification {
 		return x.Verification
 	}
 	return nil
+}
+
+func (x *BackupRepository) GetNoObjectLock() bool {
+	if x != nil {
+		return x.NoObjectLock
+	}
+	return false
 }
 
 // Verification is the state of a repository's checks and object locks.
@@ -1722,7 +1730,7 @@ var File_meta_fsm_fsmpb_backups_proto protoreflect.FileDescriptor
 
 const file_meta_fsm_fsmpb_backups_proto_rawDesc = "" +
 	"\n" +
-	"\x1cmeta/fsm/fsmpb/backups.proto\x12\x14pstorage.meta.fsm.v1\"\xa8\x03\n" +
+	"\x1cmeta/fsm/fsmpb/backups.proto\x12\x14pstorage.meta.fsm.v1\"\xcf\x03\n" +
 	"\x10BackupRepository\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x0e\n" +
 	"\x02id\x18\x02 \x01(\tR\x02id\x12\x1a\n" +
@@ -1740,7 +1748,8 @@ const file_meta_fsm_fsmpb_backups_proto_rawDesc = "" +
 	"\n" +
 	"addressing\x18\xd8\x04 \x01(\tR\n" +
 	"addressing\x12G\n" +
-	"\fverification\x18\xd9\x04 \x01(\v2\".pstorage.meta.fsm.v1.VerificationR\fverification\"\x8b\x02\n" +
+	"\fverification\x18\xd9\x04 \x01(\v2\".pstorage.meta.fsm.v1.VerificationR\fverification\x12%\n" +
+	"\x0eno_object_lock\x18\x81\a \x01(\bR\fnoObjectLock\"\x8b\x02\n" +
 	"\fVerification\x12\x1a\n" +
 	"\bposition\x18\x01 \x01(\x04R\bposition\x12\x12\n" +
 	"\x04time\x18\x02 \x01(\x03R\x04time\x12\x14\n" +

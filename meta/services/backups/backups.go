@@ -99,7 +99,8 @@ func sealedName(repository string) string { return "backup-repository/" + reposi
 func (s *Service) SetBackupRepository(ctx context.Context, in *metapb.SetBackupRepositoryRequest) (*metapb.BackupsChanged, error) {
 	r := in.GetRepository()
 	record := &fsmpb.BackupRepository{Name: r.GetName(), Id: r.GetId(), Location: r.GetLocation(), Endpoint: r.GetEndpoint(),
-		Region: r.GetRegion(), Ca: r.GetCa(), Addressing: r.GetAddressing(), AppendOnly: r.GetAppendOnly(), Changed: time.Now().Unix()}
+		Region: r.GetRegion(), Ca: r.GetCa(), Addressing: r.GetAddressing(), AppendOnly: r.GetAppendOnly(),
+		NoObjectLock: r.GetNoObjectLock(), Changed: time.Now().Unix()}
 	key, err := s.leader.Key()
 	if err == nil {
 		record.Sealed, err = sealed.Seal(key, sealedName(record.Name), encode(in.Secrets))
@@ -140,7 +141,7 @@ func (s *Service) ListBackupRepositories(context.Context, *metapb.ListBackupRepo
 func repositoryOut(r *fsmpb.BackupRepository) *metapb.BackupRepository {
 	return &metapb.BackupRepository{Name: r.Name, Id: r.Id, Location: r.Location, Endpoint: r.Endpoint, Region: r.Region, Ca: r.Ca,
 		AppendOnly: r.AppendOnly, Revision: r.Revision, ChangedUnix: r.Changed, PrunedUnix: r.Pruning.GetPrune().GetTime(), PruneError: r.Pruning.GetError(),
-		Addressing: r.Addressing, Verification: verificationOut(r.Verification)}
+		Addressing: r.Addressing, NoObjectLock: r.NoObjectLock, Verification: verificationOut(r.Verification)}
 }
 
 // ErrSecretsLost means that the cluster's key does not open a repository's stored secrets.

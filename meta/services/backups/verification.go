@@ -174,12 +174,13 @@ func (out *survey) verificationConditions(r *fsmpb.BackupRepository, add func(he
 // lockCondition reports object locks that are missing, or whose renewal is overdue by a quarter of
 // their remaining time, whatever has prevented it.
 func lockCondition(r *fsmpb.BackupRepository, add func(health.Condition)) {
-	if locksUnconfirmed(r) {
+	if locksUnconfirmed(r) && !r.NoObjectLock {
 		add(health.Condition{Code: "backup-not-locked", Kind: health.BackupRepository, Object: r.Name,
 			What: "{has|have} no confirmed object locks, because the bucket has object lock but no default retention, " +
 				"or the credentials cannot read that setting",
 			Advice: "set a default retention period, or permit s3:GetBucketObjectLockConfiguration. " +
-				"The cluster checks again within a day, and backup renew-locks shows the cause now"})
+				"The cluster checks again within a day, and backup renew-locks shows the cause now. " +
+				"If the bucket is not meant to lock objects, run backup repo set " + r.Name + " --no-object-lock"})
 	}
 	until, renew, now := r.Verification.GetLockedUntil(), r.Verification.GetRenew(), time.Now().Unix()
 	if until == 0 || now < min(until, renew+(until-renew)/4) {
