@@ -14,6 +14,7 @@ import (
 
 	"pstorage/admin/internal/backupops"
 	"pstorage/admin/views"
+	"pstorage/internal/stall"
 	"pstorage/meta/fsm"
 	"pstorage/meta/metapb"
 	"pstorage/meta/services/backups"
@@ -25,6 +26,8 @@ const (
 	backupSlots = 2
 	// BackupTimeout is how long a job that uses a repository may go without progress.
 	BackupTimeout = 5 * time.Minute
+	// declineTimeout is how long a host waits for a repository to open while other hosts could try.
+	declineTimeout = 15 * time.Second
 )
 
 // BackupHandlers returns the handlers for the jobs of backup schedules, for RunJobs. open is
@@ -50,7 +53,30 @@ func (w backupWorker) openRegistered(ctx context.Context, name string, bandwidth
 		return nil, err
 	}
 	r.Bandwidth = int64(bandwidth)
-	return w.open(ctx, r.RepositoryOptions)
+	return openOrDecline(ctx, w.open, r.RepositoryOptions)
+}
+
+// openOrDecline opens a job's repository. If that fails or hangs, it leaves the job to another host,
+// which may have the mount or the route that this one lacks.
+func openOrDecline(ctx context.Context, open func(context.Context, RepositoryOptions) (*Repository, error), o RepositoryOptions) (*Repository, error) {
+	if !worker.MayDecline(ctx) {
+		return open(ctx, o)
+	}
+	limited, cancel := context.WithTimeoutCause(ctx, declineTimeout, stall.After(declineTimeout))
+	defer cancel()
+	var r *Repository
+	opened := make(chan error, 1)
+	go func() { // a call in a hung mount ignores the context
+		var err error
+		r, err = open(limited, o)
+		opened <- err
+	}()
+	select {
+	case err := <-opened:
+		return r, worker.Decline(ctx, err)
+	case <-limited.Done():
+		return nil, worker.Decline(ctx, context.Cause(limited))
+	}
 }
 
 // runBackup records an outcome for each volume of the job, unless it is stopped.
@@ -60,7 +86,7 @@ func (w backupWorker) runBackup(ctx context.Context, spec []byte, progress func(
 		return err
 	}
 	results, err := w.backUp(ctx, job, progress)
-	if err != nil && ctx.Err() != nil {
+	if err != nil && ctx.Err() != nil || worker.IsDeclined(err) {
 		return err
 	}
 	return w.recordOutcomes(ctx, job, results, err)

@@ -13,6 +13,7 @@ import (
 	"pstorage/backup/repo"
 	"pstorage/backup/retention"
 	"pstorage/meta/metapb"
+	"pstorage/meta/services/jobs/worker"
 )
 
 // runPrune applies the retention of a repository's schedules and frees space, as far as either is
@@ -23,6 +24,9 @@ func (w backupWorker) runPrune(ctx context.Context, spec []byte, _ func(done, to
 		return err
 	}
 	r, err := w.openRegistered(ctx, record.Job.Repository, 0)
+	if worker.IsDeclined(err) {
+		return err
+	}
 	if err == nil && record.Job.Retention {
 		err = w.applyRetention(ctx, r, record)
 		record.Retained = err == nil

@@ -78,16 +78,20 @@ func (s *clockedStore) packBytes() (total int64) {
 // jobSite runs the jobs of the registered repository r directly, without waiting for the leader.
 type jobSite struct {
 	*admin.Client
-	t       *testing.T
-	store   *clockedStore
-	repo    *admin.Repository
-	records []*metapb.RecordPruneRequest // that the leader has accepted during the last job
+	t        *testing.T
+	store    *clockedStore
+	repo     *admin.Repository
+	records  []*metapb.RecordPruneRequest // that the leader has accepted during the last job
+	recorded atomic.Int64                 // outcomes of any kind that were sent to the leader
 }
 
 func newJobSite(t *testing.T, cluster *admintest.Cluster) *jobSite {
 	s := &jobSite{t: t, store: &clockedStore{Store: objectstest.NewMemory()}}
 	intercept := func(ctx context.Context, method string, request, reply any, cc *grpc.ClientConn, invoke grpc.UnaryInvoker, o ...grpc.CallOption) error {
 		err := invoke(ctx, method, request, reply, cc, o...)
+		if strings.Contains(method, "/Record") {
+			s.recorded.Add(1)
+		}
 		if record, is := request.(*metapb.RecordPruneRequest); is && err == nil {
 			s.records = append(s.records, record)
 		}

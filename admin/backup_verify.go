@@ -17,6 +17,7 @@ import (
 	"pstorage/internal/english"
 	"pstorage/meta/fsm"
 	"pstorage/meta/metapb"
+	"pstorage/meta/services/jobs/worker"
 )
 
 const (
@@ -42,6 +43,9 @@ func (w backupWorker) runVerify(ctx context.Context, spec []byte, progress func(
 	}
 	end := &metapb.RecordVerificationRequest{Job: job, Ended: true}
 	r, err := w.openRegistered(ctx, job.Repository, job.Bandwidth)
+	if worker.IsDeclined(err) {
+		return err
+	}
 	if err == nil && job.RenewLocks {
 		err = w.renewLocks(ctx, r, job)
 	}

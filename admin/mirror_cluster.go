@@ -41,6 +41,11 @@ func (c *Client) MirrorHandler() worker.Handler {
 	site := c.MirrorSite()
 	site.Patience = mirrorPatience
 	return worker.Handler{Slots: mirrorSlots, Run: func(ctx context.Context, id []byte, progress func(done, total int64)) error {
+		if worker.MayDecline(ctx) {
+			if err := site.Reach(ctx, id); err != nil {
+				return worker.Decline(ctx, c.explainMirror("replicate", err))
+			}
+		}
 		return c.explainMirror("replicate", site.Replicate(ctx, id, progress))
 	}}
 }

@@ -116,7 +116,7 @@ func (a *taskAttempt) transfer(ctx context.Context, work func(*Client, *Reposito
 	if err != nil {
 		return err
 	}
-	r, err := OpenRepository(ctx, registration.RepositoryOptions)
+	r, err := openOrDecline(ctx, OpenRepository, registration.RepositoryOptions)
 	if err != nil {
 		return repositoryFailure{err}
 	}

@@ -101,7 +101,7 @@ func (w taskWorker) run(ctx context.Context, id uint64, work taskWork, progress 
 		a := &taskAttempt{c: w.c, task: task, progress: progress, outcome: &metapb.UpdateTaskRequest{Id: id, State: metapb.Task_SUCCEEDED}}
 		failure := work(a, ctx)
 		a.outcome.Done, a.outcome.Total = uint64(a.done.Load()), uint64(a.total.Load())
-		if ctx.Err() != nil && failure != nil {
+		if ctx.Err() != nil && failure != nil || worker.IsDeclined(failure) {
 			return failure
 		}
 		if CodeOf(failure) == Failed && task.Kind != fsm.TaskFlatten { // a flattening also waits for free space

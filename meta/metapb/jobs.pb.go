@@ -124,7 +124,8 @@ type JobReport struct {
 	Total         int64                  `protobuf:"varint,5,opt,name=total,proto3" json:"total,omitempty"`
 	ElapsedMs     int64                  `protobuf:"varint,6,opt,name=elapsed_ms,json=elapsedMs,proto3" json:"elapsed_ms,omitempty"`
 	Finished      bool                   `protobuf:"varint,7,opt,name=finished,proto3" json:"finished,omitempty"`
-	Error         string                 `protobuf:"bytes,8,opt,name=error,proto3" json:"error,omitempty"` // error: empty if it has succeeded
+	Error         string                 `protobuf:"bytes,8,opt,name=error,proto3" json:"error,omitempty"`        // error: empty if it has succeeded
+	Declined      bool                   `protobuf:"varint,9,opt,name=declined,proto3" json:"declined,omitempty"` // it has finished with an error because its host cannot reach its pool
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -215,6 +216,13 @@ func (x *JobReport) GetError() string {
 	return ""
 }
 
+func (x *JobReport) GetDeclined() bool {
+	if x != nil {
+		return x.Declined
+	}
+	return false
+}
+
 type PollReply struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Start         []*JobOrder            `protobuf:"bytes,1,rep,name=start,proto3" json:"start,omitempty"`
@@ -281,6 +289,7 @@ type JobOrder struct {
 	Key           string                 `protobuf:"bytes,2,opt,name=key,proto3" json:"key,omitempty"`
 	Title         string                 `protobuf:"bytes,3,opt,name=title,proto3" json:"title,omitempty"`
 	Spec          []byte                 `protobuf:"bytes,4,opt,name=spec,proto3" json:"spec,omitempty"`
+	MayDecline    bool                   `protobuf:"varint,5,opt,name=may_decline,json=mayDecline,proto3" json:"may_decline,omitempty"` // other hosts can try it
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -341,6 +350,13 @@ func (x *JobOrder) GetSpec() []byte {
 		return x.Spec
 	}
 	return nil
+}
+
+func (x *JobOrder) GetMayDecline() bool {
+	if x != nil {
+		return x.MayDecline
+	}
+	return false
 }
 
 type ListJobsRequest struct {
@@ -900,7 +916,7 @@ const file_meta_metapb_jobs_proto_rawDesc = "" +
 	"\n" +
 	"SlotsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
-	"\x05value\x18\x02 \x01(\rR\x05value:\x028\x01\"\xc2\x01\n" +
+	"\x05value\x18\x02 \x01(\rR\x05value:\x028\x01\"\xde\x01\n" +
 	"\tJobReport\x12\x12\n" +
 	"\x04kind\x18\x01 \x01(\tR\x04kind\x12\x10\n" +
 	"\x03key\x18\x02 \x01(\tR\x03key\x12\x14\n" +
@@ -910,16 +926,19 @@ const file_meta_metapb_jobs_proto_rawDesc = "" +
 	"\n" +
 	"elapsed_ms\x18\x06 \x01(\x03R\telapsedMs\x12\x1a\n" +
 	"\bfinished\x18\a \x01(\bR\bfinished\x12\x14\n" +
-	"\x05error\x18\b \x01(\tR\x05error\"\x88\x01\n" +
+	"\x05error\x18\b \x01(\tR\x05error\x12\x1a\n" +
+	"\bdeclined\x18\t \x01(\bR\bdeclined\"\x88\x01\n" +
 	"\tPollReply\x120\n" +
 	"\x05start\x18\x01 \x03(\v2\x1a.pstorage.meta.v1.JobOrderR\x05start\x12.\n" +
 	"\x04stop\x18\x02 \x03(\v2\x1a.pstorage.meta.v1.JobOrderR\x04stop\x12\x19\n" +
-	"\bpause_ms\x18\x03 \x01(\rR\apauseMs\"Z\n" +
+	"\bpause_ms\x18\x03 \x01(\rR\apauseMs\"{\n" +
 	"\bJobOrder\x12\x12\n" +
 	"\x04kind\x18\x01 \x01(\tR\x04kind\x12\x10\n" +
 	"\x03key\x18\x02 \x01(\tR\x03key\x12\x14\n" +
 	"\x05title\x18\x03 \x01(\tR\x05title\x12\x12\n" +
-	"\x04spec\x18\x04 \x01(\fR\x04spec\"\x11\n" +
+	"\x04spec\x18\x04 \x01(\fR\x04spec\x12\x1f\n" +
+	"\vmay_decline\x18\x05 \x01(\bR\n" +
+	"mayDecline\"\x11\n" +
 	"\x0fListJobsRequest\"T\n" +
 	"\rListJobsReply\x12)\n" +
 	"\x04jobs\x18\x01 \x03(\v2\x15.pstorage.meta.v1.JobR\x04jobs\x12\x18\n" +

@@ -16,6 +16,9 @@
 // therefore take turns, and a job without progress soon stops counting against the slots of other
 // pools. Its worker enforces its deadline.
 //
+// Only some hosts may reach a pool. The others decline its jobs, which then go to the next host at
+// once and without a failure. Only when all have declined does one of them fail.
+//
 // A worker of last resort gets a job only if the other workers cannot run it. The leader has one
 // for tasks, so that they also work in a cluster without a suitable front end.
 //
@@ -50,7 +53,7 @@ const (
 	// The delay before a failed job is retried doubles from firstRetry to maxRetry.
 	firstRetry = 10 * time.Second
 	maxRetry   = 15 * time.Minute
-	// otherHostTimeout is how long a retry waits for a host on which the job has not failed.
+	// otherHostTimeout is how long a job waits for a host on which it is more likely to succeed.
 	otherHostTimeout = time.Minute
 	// lastResortDelay is how long a new leader waits for a better worker to poll.
 	lastResortDelay = 3 * time.Second
@@ -126,6 +129,7 @@ type plan struct {
 	notBefore time.Time // an earlier leader may have assigned the jobs
 	turn      uint64
 	turns     map[string]uint64 // when each pool last got a slot
+	pools     map[string]poolHosts
 }
 
 // entry is what a plan knows about a due job.
@@ -144,8 +148,9 @@ type attempts struct {
 	started  time.Time
 	ended    time.Time
 	retryAt  time.Time
-	maxRetry time.Duration // of its kind
-	failedOn []string      // hosts
+	maxRetry time.Duration   // of its kind
+	failedOn []string        // hosts
+	declined map[string]bool // by host, since the last failure
 
 	pool     string
 	advanced time.Time // when Done last changed
@@ -163,7 +168,7 @@ func New(view func(func(*fsm.View) error) error) *Dispatcher {
 func (d *Dispatcher) Add(k Kind) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	d.kinds = append(d.kinds, &plan{Kind: k, turns: map[string]uint64{}})
+	d.kinds = append(d.kinds, &plan{Kind: k, turns: map[string]uint64{}, pools: map[string]poolHosts{}})
 }
 
 // Status returns the zero value for a job that has not been attempted.

@@ -98,7 +98,13 @@ func (d *Dispatcher) reconcile(w *workerState, reports []*metapb.JobReport) (sto
 			a.started = a.started.Add(-time.Duration(r.ElapsedMs) * time.Millisecond)
 		}
 		switch {
+		case r.Finished && a.worker == w && r.Declined:
+			d.learn(r.Kind, a, false)
+			a.decline()
 		case r.Finished && a.worker == w:
+			if r.Error == "" {
+				d.learn(r.Kind, a, true)
+			}
 			a.finish(r.Error)
 		case r.Finished: // a repeated report, or another worker has the job
 		case a.worker != w || a.canceled:
@@ -135,14 +141,14 @@ func (d *Dispatcher) assign(w *workerState, p *plan, stopping []*metapb.JobOrder
 	}
 	for len(orders) < free {
 		j := p.next(func(j *Job) bool {
-			return len(orders)+quiet[j.Pool] < free && (j.Queue == "" || !busy[j.Queue]) && d.mayStart(w, p, d.jobs[jobID{p.Name, j.Key}])
+			return len(orders)+quiet[j.Pool] < free && (j.Queue == "" || !busy[j.Queue]) && d.mayStart(w, p, j)
 		})
 		if j == nil {
 			break
 		}
 		busy[j.Queue] = true
-		d.start(jobID{p.Name, j.Key}, j.Title, w)
-		orders = append(orders, &metapb.JobOrder{Kind: p.Name, Key: j.Key, Title: j.Title, Spec: j.Spec})
+		a := d.start(jobID{p.Name, j.Key}, j.Title, w)
+		orders = append(orders, &metapb.JobOrder{Kind: p.Name, Key: j.Key, Title: j.Title, Spec: j.Spec, MayDecline: d.mayDecline(w, p, a)})
 	}
 	return orders
 }
@@ -160,40 +166,6 @@ func (p *plan) next(mayStart func(*Job) bool) (next *Job) {
 		p.turns[next.Pool] = p.turn
 	}
 	return next
-}
-
-// mayStart reports whether a worker may make the next attempt at a job. a is nil for the first.
-func (d *Dispatcher) mayStart(w *workerState, p *plan, a *attempts) bool {
-	switch {
-	case w.lastResort && !d.needsLastResort(p, a):
-		return false
-	case a == nil:
-		return true
-	case a.Running || p.predates(a) || time.Now().Before(a.retryAt):
-		return false
-	case !slices.Contains(a.failedOn, w.host) || time.Since(a.retryAt) >= otherHostTimeout:
-		return true
-	}
-	for _, other := range d.workers {
-		if other.runs(p.Name) && !slices.Contains(a.failedOn, other.host) {
-			return false
-		}
-	}
-	return true
-}
-
-// needsLastResort reports whether the other workers cannot run a job. a may be nil.
-func (d *Dispatcher) needsLastResort(p *plan, a *attempts) bool {
-	failedOn := cmp.Or(a, &attempts{}).failedOn
-	if len(failedOn) >= lastResortHosts {
-		return true
-	}
-	for _, w := range d.workers {
-		if w.runs(p.Name) && !w.lastResort && !slices.Contains(failedOn, w.host) {
-			return false
-		}
-	}
-	return time.Since(d.began) >= lastResortDelay
 }
 
 func (d *Dispatcher) start(id jobID, title string, w *workerState) *attempts {
@@ -241,7 +213,7 @@ func (a *attempts) finish(failure string) {
 	if a.retryAt = a.ended; !a.outdated {
 		a.retryAt = a.ended.Add(retry.Delay(int(a.Failures), firstRetry, cmp.Or(a.maxRetry, maxRetry)))
 	}
-	a.Failures, a.Error = a.Failures+1, shorten(failure)
+	a.Failures, a.Error, a.declined = a.Failures+1, shorten(failure), nil
 	if !slices.Contains(a.failedOn, a.Host) {
 		a.failedOn = append(a.failedOn, a.Host)
 	}

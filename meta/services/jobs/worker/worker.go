@@ -85,9 +85,10 @@ type job struct {
 	timeout     time.Duration
 	done, total atomic.Int64
 
-	ended   chan struct{} // closed after the fields below are set
-	failure string
-	stopped bool // it has no result
+	ended    chan struct{} // closed after the fields below are set
+	failure  string
+	declined bool
+	stopped  bool // it has no result
 }
 
 // Run works until the context ends. It then stops its jobs and returns them to the leader.
@@ -149,7 +150,7 @@ func (w *worker) request() (_ *metapb.PollRequest, ended []*job) {
 			if ended = append(ended, j); j.stopped {
 				continue
 			}
-			report.Finished, report.Error = true, j.failure
+			report.Finished, report.Error, report.Declined = true, j.failure, j.declined
 		default:
 			if limit := j.timeout / stalledShare; j.work.Idle() >= limit {
 				report.Error = stall.After(limit).Error()
@@ -179,7 +180,7 @@ func find(jobs []*job, order *metapb.JobOrder) *job {
 }
 
 func (w *worker) start(ctx context.Context, handler Handler, order *metapb.JobOrder) {
-	ctx, stop := context.WithCancel(ctx)
+	ctx, stop := context.WithCancel(context.WithValue(ctx, mayDeclineKey{}, order.MayDecline))
 	j := &job{order: order, started: time.Now(), stop: stop, timeout: cmp.Or(handler.Timeout, defaultTimeout), ended: make(chan struct{})}
 	earlier := find(w.previous, order)
 	j.work = stall.Start(ctx, func(ctx context.Context) error { return w.attempt(ctx, handler, j, earlier) })
@@ -189,7 +190,7 @@ func (w *worker) start(ctx context.Context, handler Handler, order *metapb.JobOr
 		defer close(j.ended)
 		defer stop()
 		err := j.work.Wait(j.timeout)
-		if errors.Is(err, stall.Err) && handler.Stalled != nil && ctx.Err() == nil {
+		if j.declined = IsDeclined(err); errors.Is(err, stall.Err) && !j.declined && handler.Stalled != nil && ctx.Err() == nil {
 			limited, cancel := context.WithTimeout(ctx, stall.Grace)
 			defer cancel()
 			handler.Stalled(limited, order.Spec, err)
@@ -203,7 +204,11 @@ func (w *worker) start(ctx context.Context, handler Handler, order *metapb.JobOr
 		default:
 			text := cmp.Or(err.Error(), "unknown error")
 			j.failure = strings.ToValidUTF8(text[:min(len(text), maxError)], "?")
-			w.Logger.Warn("job failed", "job", order.Title, "error", err)
+			if j.declined {
+				w.Logger.Info("leaving the job to another host", "job", order.Title, "reason", err)
+			} else {
+				w.Logger.Warn("job failed", "job", order.Title, "error", err)
+			}
 		}
 	}()
 }
