@@ -14,6 +14,7 @@ import (
 
 	"pstorage/meta/client"
 	"pstorage/meta/config"
+	"pstorage/meta/discovery"
 	"pstorage/meta/metapb"
 	"pstorage/meta/networks"
 )
@@ -25,17 +26,22 @@ const networksTimeout = time.Second
 // Networks are the cluster's networks, and this host's addresses.
 type Networks struct {
 	networks.Settings
-	Texts networks.Texts
-	host  networks.Host
+	Texts   networks.Texts
+	Chooser networks.Chooser
 }
 
-// ParseNetworks adds this host's addresses to the settings.
+// ParseNetworks adds this host's addresses to the settings, without the choices that it has kept.
 func ParseNetworks(t networks.Texts) (n Networks, err error) {
+	return HostNetworks(discovery.Layout{}, t)
+}
+
+// HostNetworks is ParseNetworks with the choices that this host has kept for a cluster.
+func HostNetworks(l discovery.Layout, t networks.Texts) (n Networks, err error) {
 	n.Texts = t
 	if n.Settings, err = t.Parse(); err != nil {
 		return n, &Error{Invalid, err}
 	}
-	n.host, err = networks.Here()
+	n.Chooser, err = networks.NewChooser(l.Addresses())
 	return n, err
 }
 
@@ -50,10 +56,10 @@ func (c *Client) Networks(ctx context.Context, wait time.Duration) (Networks, er
 	defer cancel()
 	now, err := c.askNetworks(ctx)
 	if err != nil {
-		return ParseNetworks(saved)
+		return HostNetworks(c.layout(), saved)
 	}
 	_ = c.SaveNetworks(now) // users who may not write there need it less than daemons
-	return ParseNetworks(now)
+	return HostNetworks(c.layout(), now)
 }
 
 // askNetworks uses a connection of its own, since it must not report unreachable servers.
@@ -122,14 +128,14 @@ const (
 
 // OnBack returns this host's own address in the back network, with a port.
 func (n Networks) OnBack(port string) (string, error) {
-	chosen, err := n.host.Choose(n.Back)
+	chosen, err := n.Chooser.Back(n.Back)
 	if err != nil {
 		if errors.Is(err, networks.ErrSeveral) {
 			err = fmt.Errorf("%w; select one with -a", err)
 		}
 		return "", &Error{Invalid, err}
 	}
-	return net.JoinHostPort(chosen.IP.String(), port), nil
+	return net.JoinHostPort(chosen.String(), port), nil
 }
 
 // CheckBack refuses an address outside the back network.
@@ -159,7 +165,7 @@ func (n Networks) needBack() error {
 	if !n.Back.IsSet() {
 		return nil
 	}
-	if _, err := n.host.Choose(n.Back); errors.Is(err, networks.ErrNone) {
+	if _, err := n.Chooser.Back(n.Back); errors.Is(err, networks.ErrNone) {
 		return Errorf(Invalid, "%w; a host that serves volumes needs one to reach the metadata and chunk servers", err)
 	}
 	return nil
@@ -205,7 +211,7 @@ func (n Networks) named(entry string) (ips []string, port string, err error) {
 		return nil, "", Errorf(Invalid, "the cluster has no front network; define one with \"set-config %s=CIDR\"", config.Front)
 	}
 	for _, network := range n.Named(name) {
-		chosen, err := n.host.Choose(network)
+		chosen, err := n.Chooser.Front(network)
 		switch {
 		case errors.Is(err, networks.ErrSeveral):
 			return nil, "", Errorf(Invalid, "%w; specify one of them instead of %s", err, name)
@@ -214,7 +220,7 @@ func (n Networks) named(entry string) (ips []string, port string, err error) {
 		case err != nil:
 			return nil, "", &Error{Invalid, err}
 		}
-		ips = append(ips, chosen.IP.String())
+		ips = append(ips, chosen.String())
 	}
 	return ips, port, nil
 }

@@ -16,10 +16,10 @@ func hostIn(t *testing.T, back, front string) Networks {
 	if err != nil {
 		t.Fatal(err)
 	}
-	n.host = nil
+	n.Chooser = networks.Chooser{}
 	for _, text := range []string{"10.1.0.5/24", "192.168.10.5/24", "fd00:2::5/64"} {
 		p := netip.MustParsePrefix(text)
-		n.host = append(n.host, networks.Address{IP: p.Addr(), Subnet: p.Masked(), Interface: "eth0"})
+		n.Chooser.Host = append(n.Chooser.Host, networks.Address{IP: p.Addr(), Subnet: p.Masked(), Interface: "eth0"})
 	}
 	return n
 }

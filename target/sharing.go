@@ -4,18 +4,21 @@ import (
 	"context"
 	"log/slog"
 	"net"
+	"net/netip"
+	"time"
 
 	"pstorage/blockstore"
 	"pstorage/blockstore/block"
+	"pstorage/internal/retry"
 	"pstorage/target/forward"
 	"pstorage/target/scsi"
 )
 
 // Share lets other front ends serve the same volumes, where attachments or the attribute
-// multi-attach allow that. It is called before anything is opened. leader returns the address of a
-// metadata server. port is where forwarded requests are accepted; 0: any free one.
-func (v *Volumes) Share(leader func() string, port uint16, log *slog.Logger) {
-	v.ShareThrough(forward.New(forward.Config{Client: v.client, Logger: log, Listen: func() (net.Listener, error) { return listenBeside(leader(), port) }}))
+// multi-attach allow that. It is called before anything is opened. Forwarded requests are accepted
+// at the address that own returns, and at a port; 0: any free one.
+func (v *Volumes) Share(own func() (netip.Addr, error), port uint16, log *slog.Logger) {
+	v.ShareThrough(forward.New(forward.Config{Client: v.client, Logger: log, Listen: func() (net.Listener, error) { return listenAtOwn(own, port) }}))
 }
 
 // ShareThrough is Share with a node of the catalog's client. The catalog closes the node.
@@ -26,16 +29,44 @@ func (v *Volumes) ShareThrough(node *forward.Node) {
 	}
 }
 
-// listenBeside opens a port at the address from which this host reaches a metadata server. That is
-// in the back network, if the cluster has one.
-func listenBeside(server string, port uint16) (net.Listener, error) {
-	probe, err := net.Dial("udp", server) // selects a route, and sends nothing
+// ownAddressInterval is how often the port for forwarded requests is checked against the host's
+// address.
+const ownAddressInterval = 2 * time.Second
+
+// ownListener closes itself when its address is gone and the host has another one. Its user then
+// listens again, so that other front ends reach a host that has moved to another network.
+type ownListener struct {
+	net.Listener
+	stop context.CancelFunc
+}
+
+func listenAtOwn(own func() (netip.Addr, error), port uint16) (net.Listener, error) {
+	ip, err := own()
 	if err != nil {
 		return nil, err
 	}
-	defer probe.Close()
-	local := probe.LocalAddr().(*net.UDPAddr)
-	return net.Listen("tcp", (&net.TCPAddr{IP: local.IP, Port: int(port), Zone: local.Zone}).String())
+	l, err := net.Listen("tcp", netip.AddrPortFrom(ip, port).String())
+	if err != nil {
+		return nil, err
+	}
+	ctx, stop := context.WithCancel(context.Background())
+	go func() {
+		for retry.Sleep(ctx, ownAddressInterval) == nil {
+			if present(l.Addr().String()) {
+				continue
+			}
+			if now, err := own(); err == nil && now != ip {
+				_ = l.Close()
+				return
+			}
+		}
+	}()
+	return ownListener{l, stop}, nil
+}
+
+func (l ownListener) Close() error {
+	l.stop()
+	return l.Listener.Close()
 }
 
 // isUsedElsewhere reports whether another front end has a volume open too.

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
+	"net/netip"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -60,7 +61,7 @@ func (s *site) worker(nodeID string, host *admin.Client) *worker {
 	leave := s.announce(nodeID, host)
 	dir, store := shortDirectory(s.t), ok(host.BlockClient())
 	catalog := target.NewVolumes(store, ok(host.Conn()).Meta, time.Second)
-	catalog.Share(ok(host.Conn()).Client.Leader, 0, slog.New(slog.DiscardHandler))
+	catalog.Share(func() (netip.Addr, error) { return netip.ParseAddr("127.0.0.1") }, 0, slog.New(slog.DiscardHandler))
 	server := ok(datapath.Start(datapath.Config{Directory: dir, Kind: datapath.Loop, Admin: host, Catalog: catalog, Logger: slog.New(slog.DiscardHandler),
 		Flush: flush}))
 	s.t.Cleanup(func() {

@@ -57,7 +57,7 @@ func (o *csOptions) run(cmd *cobra.Command, env *cmdutil.Env, _ []string) error 
 	if err != nil {
 		return err
 	}
-	now, err := host.AddressNow(cmd.Context(), env, dir, o.address, mds)
+	now, err := host.SettleCS(cmd.Context(), env, dir, o.address, mds)
 	if err != nil {
 		return err
 	}
@@ -73,12 +73,12 @@ func (o *csOptions) run(cmd *cobra.Command, env *cmdutil.Env, _ []string) error 
 		}
 		r, err := startCS(ctx, env, h, cs.Config{Dir: dir, MDS: mds, Address: now, FailureDomain: where})
 		if err == nil && o.address != "" {
-			if err := (host.SavedAddress{Address: o.address}).Save(dir); err != nil {
+			if err := host.MoveCS(env, dir, o.address); err != nil {
 				h.Logger.Warn("cannot save the address; specify it with -a again at the next start", "error", err)
 			}
 		}
 		if err == nil && o.address == "" {
-			r.moved = readdressed(ctx, now, func() (string, error) { return host.AddressNow(ctx, env, dir, "", mds) })
+			r.moved = readdressed(ctx, now, func() (string, error) { return host.AddressNow(ctx, env, dir, mds) })
 		}
 		return r, err
 	})

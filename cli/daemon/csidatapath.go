@@ -129,7 +129,7 @@ func (o *dataPathOptions) start(ctx context.Context, env *cmdutil.Env, h Runtime
 		return nil, err
 	}
 	catalog, socket := target.NewVolumes(s.Store, s.Meta, o.spaceTimeout), "unix:"+filepath.Join(dataPathDirectory(env), "nbd.sock")
-	catalog.Share(s.Meta.Leader, o.forwardPort, h.Logger)
+	catalog.Share(host.ForwardAddress(env.Layout(), s.Meta.Leader), o.forwardPort, h.Logger)
 	frontEnd, err := target.Start(ctx, target.Config{Catalog: catalog, NBD: []string{socket}, Logger: h.Logger, Registry: h.Registry, Busy: s.Store.WaitsForDisks,
 		WaitForSpace: o.waitForSpace})
 	if err != nil {

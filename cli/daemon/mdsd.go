@@ -112,7 +112,7 @@ func (o *mdsOptions) run(cmd *cobra.Command, env *cmdutil.Env, _ []string) error
 		r := &Service{Urls: []string{"mds " + server.ClientAddr()}, Failed: server.Failed(),
 			Close: func() error { return errors.Join(leader.Close(), server.Close()) }}
 		if at, err := meta.AddressOf(dir); err == nil && o.address == "" {
-			r.moved = readdressed(ctx, at, nextOfMDS(dir))
+			r.moved = readdressed(ctx, at, nextOfMDS(discovery.Paths(env.Root(), host.ClusterName(dir)), dir))
 		}
 		runTasks(env, server, h.Logger, r)
 		serveConsole(env, webConsole{consoleOptions: o.console, server: server, self: h.self, cluster: host.ClusterName(dir),

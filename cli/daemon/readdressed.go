@@ -8,10 +8,10 @@ import (
 	"strings"
 	"time"
 
-	"pstorage/admin"
 	"pstorage/cli/host"
 	"pstorage/internal/retry"
 	"pstorage/meta"
+	"pstorage/meta/discovery"
 	"pstorage/meta/networks"
 )
 
@@ -46,13 +46,13 @@ func readdressed(ctx context.Context, at string, next func() (string, error)) <-
 
 // nextOfMDS is for readdressed. Without a back network nobody can tell which address is in the
 // place of the old one.
-func nextOfMDS(dir string) func() (string, error) {
+func nextOfMDS(l discovery.Layout, dir string) func() (string, error) {
 	return func() (string, error) {
 		t, err := meta.NetworksOf(dir)
 		if err != nil {
 			return "", err
 		}
-		here, err := admin.ParseNetworks(t)
+		here, err := host.Networks(l, t)
 		if err != nil || !here.Back.IsSet() {
 			return "", err
 		}
@@ -70,13 +70,13 @@ func nextOfMDS(dir string) func() (string, error) {
 
 // readdressedFront is readdressed for front ends at names of front networks: asked is what was
 // asked for, and got the addresses that this has led to.
-func readdressedFront(ctx context.Context, t networks.Texts, asked, got []string) <-chan struct{} {
+func readdressedFront(ctx context.Context, l discovery.Layout, t networks.Texts, asked, got []string) <-chan struct{} {
 	i := slices.IndexFunc(got, func(address string) bool { return !slices.Contains(asked, address) })
 	if i < 0 {
 		return nil // addresses that were given do not change
 	}
 	return readdressed(ctx, got[i], func() (string, error) {
-		here, err := admin.ParseNetworks(t)
+		here, err := host.Networks(l, t)
 		if err != nil {
 			return "", err
 		}

@@ -58,8 +58,8 @@ func (f consoleFlag) Check() error {
 }
 
 // Addresses returns where the console of a metadata server listens.
-func (f consoleFlag) Addresses(texts networks.Texts, mds string) (addresses []string, err error) {
-	here, err := admin.ParseNetworks(texts)
+func (f consoleFlag) Addresses(l discovery.Layout, texts networks.Texts, mds string) (addresses []string, err error) {
+	here, err := admin.HostNetworks(l, texts)
 	if err != nil {
 		return nil, err
 	}
@@ -130,7 +130,7 @@ func serveConsole(env *cmdutil.Env, w webConsole, log *slog.Logger, r *Service) 
 	hint := func(s client.Silence) string {
 		return host.UnreachableHint(&cmdutil.Env{Getenv: env.Getenv, Cluster: w.cluster}, s)
 	}
-	addresses, err := w.at.Addresses(part.Networks(), w.server.ClientAddr())
+	addresses, err := w.at.Addresses(discovery.Paths(env.Root(), w.cluster), part.Networks(), w.server.ClientAddr())
 	var served *console.Console
 	if err == nil {
 		served, err = console.Start(console.Config{

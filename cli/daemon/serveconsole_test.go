@@ -5,6 +5,7 @@ import (
 	"strings"
 	"testing"
 
+	"pstorage/meta/discovery"
 	"pstorage/meta/networks"
 )
 
@@ -20,7 +21,7 @@ func TestTheConsoleIsNeverOnTheBackNetworkUnasked(t *testing.T) {
 		{consoleFlag{"::1", "127.0.0.1:443"}, networks.Texts{Front: "192.0.2.0/24"}, "[::1]:2580 127.0.0.1:443"},
 		{consoleFlag{"10.30.0.1"}, networks.Texts{Back: "10.30.0.0/24", Front: "192.0.2.0/24"}, ""},
 	} {
-		got, err := c.flag.Addresses(c.networks, mds)
+		got, err := c.flag.Addresses(discovery.Layout{}, c.networks, mds)
 		if !slices.Equal(got, strings.Fields(c.want)) || (err != nil) != (c.want == "") {
 			t.Errorf("%v in %+v: %q, %v", c.flag, c.networks, got, err)
 		}

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"log/slog"
 	"path/filepath"
 	"slices"
 	"time"
@@ -78,6 +79,9 @@ func (o *targetOptions) run(cmd *cobra.Command, env *cmdutil.Env) error {
 		return err
 	}
 	here, err := env.Admin().Networks(cmd.Context(), 0)
+	if err == nil {
+		here, err = host.KeepAddresses(cmd.Context(), env.Layout(), here.Texts, "", slog.New(env.LogHandler(env.Err, slog.LevelWarn)))
+	}
 	if err != nil {
 		return err
 	}
@@ -133,7 +137,7 @@ func (o *targetOptions) run(cmd *cobra.Command, env *cmdutil.Env) error {
 			o.nbd.reportCertificates(ctx, h.self)
 			h.attend(meta)
 			runJobs(admin.Config{Cluster: env.Cluster, Servers: env.Servers, Root: env.Root(), Logger: h.Logger}, cmp.Or(me.Shown, me.Name), r)
-			r.moved = readdressedFront(ctx, here.Texts, asked, slices.Concat(o.nbd.Addresses, o.iscsi))
+			r.moved = readdressedFront(ctx, env.Layout(), here.Texts, asked, slices.Concat(o.nbd.Addresses, o.iscsi))
 		}
 		return r, err
 	})
@@ -165,7 +169,7 @@ func (o *targetOptions) start(ctx context.Context, env *cmdutil.Env, h Runtime, 
 	}
 	volumes, identity := s.Store, s.Identity
 	catalog := target.NewVolumes(volumes, meta, o.spaceTimeout)
-	catalog.Share(meta.Leader, o.forwardPort, h.Logger)
+	catalog.Share(host.ForwardAddress(env.Layout(), meta.Leader), o.forwardPort, h.Logger)
 	names := files.NewClient(files.Config{Meta: meta, Store: volumes, Identity: identity, Logger: h.Logger, RoomWait: o.spaceTimeout})
 	c.Add(names.Close)
 	catalog.ServeDisks(namespace.New(names))

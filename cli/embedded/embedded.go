@@ -14,11 +14,13 @@ import (
 	"pstorage/blockstore"
 	"pstorage/blockstore/files"
 	"pstorage/cli/cmdutil"
+	"pstorage/cli/host"
 	"pstorage/cs"
 	"pstorage/cs/smart"
 	"pstorage/cs/wire"
 	"pstorage/meta"
 	"pstorage/meta/client"
+	"pstorage/meta/discovery"
 	"pstorage/meta/metapb"
 	"pstorage/meta/raft/position"
 	"pstorage/ploop/namespace"
@@ -199,7 +201,7 @@ func (c *Cluster) startTargets(ctx context.Context) (err error) {
 	c.closers.Add(volumes.Close)
 	c.volumes = volumes
 	catalog := target.NewVolumes(volumes, c.meta, c.config.RoomWait)
-	catalog.Share(c.meta.Leader, 0, c.config.Logger.With("service", "target"))
+	catalog.Share(host.ForwardAddress(discovery.Layout{}, c.meta.Leader), 0, c.config.Logger.With("service", "target"))
 	names := files.NewClient(files.Config{Meta: c.meta, Store: volumes, Identity: identity,
 		Logger: c.config.Logger.With("service", "client"), RoomWait: c.config.RoomWait})
 	c.closers.Add(names.Close)

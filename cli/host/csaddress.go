@@ -6,15 +6,18 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
+	"log/slog"
 	"net"
 	"os"
 	"path/filepath"
 	"strings"
 	"syscall"
 
+	"pstorage/admin"
 	"pstorage/cli/cmdutil"
 	"pstorage/cs/wire"
 	"pstorage/internal/smallfile"
+	"pstorage/meta/networks"
 )
 
 const (
@@ -30,7 +33,7 @@ const (
 // SavedAddress is the content of that file.
 type SavedAddress struct {
 	Address string
-	chosen  bool // by make-cs: the address from which it has reached the metadata servers
+	chosen  bool // by make-cs, and not by an administrator
 }
 
 // Save stores the address in a chunk server's directory.
@@ -66,8 +69,8 @@ func loadAddress(dir string) (r SavedAddress, err error) {
 }
 
 // current returns the saved address or, if this machine no longer has it, the one that has replaced
-// it. It must be clear which one that is. If make-cs had chosen the old address, it is the one from
-// which this machine reaches the metadata servers; otherwise it must be the only one left.
+// it. It must be clear which one that is. If make-cs had chosen the old address, it is the host's
+// own; otherwise it must be the only one left.
 func (r SavedAddress) current(towards string, mine []string) (string, error) {
 	_, port, err := net.SplitHostPort(r.Address)
 	if err != nil {
@@ -87,44 +90,85 @@ func (r SavedAddress) current(towards string, mine []string) (string, error) {
 		"automatically (available: %s); specify the new address once with -a HOST:PORT", r.Address, has)
 }
 
-// NewCSAddress returns the address of a new chunk server: the given one, or this host's own in the
-// back network, or the one from which it reaches the metadata servers.
+// NewCSAddress returns the address of a new chunk server: the given one, or this host's own.
 func NewCSAddress(ctx context.Context, env *cmdutil.Env, given string, mds []string) (SavedAddress, error) {
-	here, err := env.Admin().Networks(ctx, env.Timeout)
+	here, err := AskNetworks(ctx, env, env.Timeout)
 	if err != nil || given != "" {
 		return SavedAddress{Address: given}, errors.Join(err, here.CheckBack(given))
 	}
 	r := SavedAddress{chosen: true}
 	if !here.Back.IsSet() {
-		r.Address, err = addressTowards(env, mds)
+		r.Address, err = addressTowards(env, here, mds)
 		return r, err
 	}
-	if r.Address, err = here.OnBack("0"); err == nil {
+	if r.Address, err = onBack(here, mds, "0"); err == nil {
 		err = env.CheckAddresses(r.Address)
 	}
 	return r, err
 }
 
-// AddressNow returns the address of a chunk server that is started: the given one, or the one that
-// it had. If that is not in the back network any more, it is this host's own address there.
-func AddressNow(ctx context.Context, env *cmdutil.Env, dir, given string, mds []string) (string, error) {
+// onBack is Networks.OnBack for a host that knows the metadata servers.
+func onBack(here admin.Networks, mds []string, port string) (string, error) {
+	ip, err := here.Chooser.Towards(here.Back, mds)
+	if err != nil {
+		return here.OnBack(port) // for its advice
+	}
+	return net.JoinHostPort(ip.String(), port), nil
+}
+
+// SettleCS returns the address of a chunk server that starts: the given one, or that of AddressNow.
+func SettleCS(ctx context.Context, env *cmdutil.Env, dir, given string, mds []string) (string, error) {
 	here, err := env.Admin().Networks(ctx, 0)
 	if err != nil || given != "" {
 		return given, errors.Join(err, here.CheckBack(given))
 	}
 	r, err := loadAddress(dir)
-	if err == nil && !keeps(here, r.Address) {
-		_, port, _ := net.SplitHostPort(r.Address)
-		return here.OnBack(port)
-	}
-	if err != nil || !NotLocal(r.Address) {
-		return r.Address, err
-	}
-	mine, err := ownAddresses(r.Address)
 	if err != nil {
 		return "", err
 	}
-	address, err := r.current(outgoing(mds), mine)
+	log := slog.New(env.LogHandler(env.Err, slog.LevelWarn))
+	if here, err = KeepAddresses(ctx, layoutOf(env, dir, "cs"), networks.Texts{Back: here.Texts.Back}, r.Address, log); err != nil {
+		return "", err
+	}
+	return r.now(env, here, mds)
+}
+
+// MoveCS stores the address that a chunk server was started with. A new one becomes the host's choice.
+func MoveCS(env *cmdutil.Env, dir, address string) error {
+	before, _ := loadAddress(dir) // a damaged file is replaced
+	if err := (SavedAddress{Address: address}).Save(dir); err != nil || before.Address == address {
+		return err
+	}
+	return SelectAddress(layoutOf(env, dir, "cs"), address)
+}
+
+// AddressNow returns the address that a chunk server had. If the host has lost that, or it is not in
+// the back network any more, it returns this host's own address.
+func AddressNow(ctx context.Context, env *cmdutil.Env, dir string, mds []string) (string, error) {
+	here, err := env.Admin().Networks(ctx, 0)
+	if err == nil {
+		here, err = Networks(layoutOf(env, dir, "cs"), here.Texts)
+	}
+	if err != nil {
+		return "", err
+	}
+	r, err := loadAddress(dir)
+	if err != nil {
+		return "", err
+	}
+	return r.now(env, here, mds)
+}
+
+func (r SavedAddress) now(env *cmdutil.Env, here admin.Networks, mds []string) (string, error) {
+	if !keeps(here, r.Address) {
+		_, port, _ := net.SplitHostPort(r.Address)
+		return onBack(here, mds, port)
+	}
+	if !NotLocal(r.Address) {
+		return r.Address, nil
+	}
+	lost, _ := networks.IPOf(r.Address) // for a name, IPv6 is assumed
+	address, err := r.current(outgoing(here, mds), here.Chooser.Host.Like(lost))
 	if err == nil {
 		fmt.Fprintf(env.Err, "the address %s no longer belongs to this host, so the chunk server now listens on %s (use -a "+
 			"HOST:PORT to override)\n", r.Address, address)
@@ -146,45 +190,19 @@ func NotLocal(address string) bool {
 	return errors.Is(err, syscall.EADDRNOTAVAIL)
 }
 
-// ownAddresses returns this machine's addresses of the same family as another, without loopback and
-// link-local ones.
-func ownAddresses(like string) (mine []string, err error) {
-	host, _, err := net.SplitHostPort(like)
-	if err != nil {
-		return nil, err
+// outgoing returns this host's address in a cluster without a back network; empty: it reaches no
+// metadata server, or only those on loopback.
+func outgoing(here admin.Networks, mds []string) string {
+	ip, err := here.Chooser.Towards(here.Back, mds)
+	if err != nil || ip.IsLoopback() {
+		return ""
 	}
-	isIPv4 := net.ParseIP(host).To4() != nil
-	all, err := net.InterfaceAddrs()
-	for _, one := range all {
-		if ip, ok := one.(*net.IPNet); ok && ip.IP.IsGlobalUnicast() && (ip.IP.To4() != nil) == isIPv4 {
-			mine = append(mine, ip.IP.String())
-		}
-	}
-	return mine, err
+	return ip.String()
 }
 
-// outgoing returns the address from which this machine reaches a metadata server on another
-// machine; empty: it reaches none.
-func outgoing(mds []string) string {
-	for _, server := range mds {
-		c, err := net.Dial("udp", server) // sends nothing
-		if err != nil {
-			continue
-		}
-		from := c.LocalAddr().(*net.UDPAddr).AddrPort().Addr()
-		c.Close()
-		if !from.IsLoopback() {
-			return from.String()
-		}
-	}
-	return ""
-}
-
-// addressTowards returns the address at which other machines reach this one, judging by the
-// connection to a metadata server, with any port. It is empty if all metadata servers are on this
-// machine, or cannot be reached.
-func addressTowards(env *cmdutil.Env, mds []string) (string, error) {
-	from := outgoing(mds)
+// addressTowards is outgoing with any port, if a daemon may listen there.
+func addressTowards(env *cmdutil.Env, here admin.Networks, mds []string) (string, error) {
+	from := outgoing(here, mds)
 	if from == "" {
 		return "", nil
 	}

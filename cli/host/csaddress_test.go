@@ -9,6 +9,7 @@ import (
 	"strings"
 	"testing"
 
+	"pstorage/admin"
 	"pstorage/cli/cmdutil"
 	"pstorage/internal/damagetest"
 )
@@ -104,7 +105,7 @@ func TestHostsWithoutANameAreNotOneHost(t *testing.T) {
 func TestAChunkServerListensWhereItReachesTheMetadataServersFrom(t *testing.T) {
 	var secure, insecure cmdutil.Env
 	insecure.Insecure = true
-	if at, err := addressTowards(&secure, []string{"127.0.0.1:2510", "[::1]:2510"}); at != "" || err != nil {
+	if at, err := addressTowards(&secure, admin.Networks{}, []string{"127.0.0.1:2510", "[::1]:2510"}); at != "" || err != nil {
 		t.Errorf("beside them: %q, %v", at, err)
 	}
 	all, err := net.InterfaceAddrs()
@@ -117,15 +118,15 @@ func TestAChunkServerListensWhereItReachesTheMetadataServersFrom(t *testing.T) {
 	}
 	own := all[i].(*net.IPNet).IP.String()
 	mds := []string{"127.0.0.1:2510", net.JoinHostPort(own, "2510")}
-	if at, err := addressTowards(&insecure, mds); at != net.JoinHostPort(own, "0") || err != nil {
+	if at, err := addressTowards(&insecure, admin.Networks{}, mds); at != net.JoinHostPort(own, "0") || err != nil {
 		t.Errorf("towards %s: %q, %v", own, at, err)
 	}
-	if at, err := addressTowards(&secure, mds); cmdutil.ExitCode(err) != cmdutil.ExitUsage || !strings.Contains(err.Error(), "--insecure-network") {
+	if at, err := addressTowards(&secure, admin.Networks{}, mds); cmdutil.ExitCode(err) != cmdutil.ExitUsage || !strings.Contains(err.Error(), "--insecure-network") {
 		t.Errorf("towards %s without --insecure-network: %q, %v", own, at, err)
 	}
 	const refusal = "this machine has not joined"
 	secure.Closed = func() (bool, error) { return false, errors.New(refusal) }
-	if at, err := addressTowards(&secure, mds); err == nil || err.Error() != refusal {
+	if at, err := addressTowards(&secure, admin.Networks{}, mds); err == nil || err.Error() != refusal {
 		t.Errorf("towards a cluster that refuses the machine: %q, %v", at, err)
 	}
 }

@@ -77,7 +77,16 @@ func SettleMDS(ctx context.Context, env *cmdutil.Env, dir, given string, log *sl
 	if err != nil {
 		return err
 	}
-	here, err := admin.ParseNetworks(t)
+	before, err := meta.AddressOf(dir)
+	if err != nil {
+		return err
+	}
+	layout := layoutOf(env, dir, "mds")
+	awaited := before
+	if given != "" {
+		awaited = "" // the old address may be gone for good
+	}
+	here, err := KeepAddresses(ctx, layout, t, awaited, log)
 	if err != nil {
 		return err
 	}
@@ -88,11 +97,13 @@ func SettleMDS(ctx context.Context, env *cmdutil.Env, dir, given string, log *sl
 		if err != nil {
 			return err
 		}
-		return moveMDS(ctx, env, dir, given)
+		if err := moveMDS(ctx, env, dir, given); err != nil || given == before {
+			return err
+		}
+		return SelectAddress(layout, given)
 	}
-	before, err := meta.AddressOf(dir)
-	if err != nil || keeps(here, before) {
-		return err
+	if keeps(here, before) {
+		return nil
 	}
 	_, port, err := net.SplitHostPort(before)
 	if err != nil {

@@ -43,11 +43,16 @@ func keeps(n admin.Networks, address string) bool {
 
 // pathOf is a hint for a host that does not reach any metadata server: it may have no address in
 // their network.
-func pathOf(servers []string) string {
-	host, err := networks.Here()
+func pathOf(l discovery.Layout, servers []string) string {
+	t, _ := networks.Load(l.Networks()) // a host that has not joined has none
+	here, err := admin.HostNetworks(l, t)
 	if err != nil || len(servers) == 0 {
 		return ""
 	}
+	if _, err := here.Chooser.Back(here.Back); !errors.Is(err, networks.ErrNone) { // the servers may be behind a router
+		return ""
+	}
+	host := here.Chooser.Host
 	for _, server := range servers {
 		ip, err := networks.IPOf(discovery.ServerAddress(server))
 		if err != nil || ip.IsLoopback() {

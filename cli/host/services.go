@@ -31,7 +31,7 @@ func ReportSockets(env *cmdutil.Env, cluster string) string {
 // UnreachableHint returns what this host knows about why metadata servers do not answer.
 func UnreachableHint(env *cmdutil.Env, s client.Silence) (text string) {
 	if len(s.Silent) == s.Known {
-		text = pathOf(s.Silent)
+		text = pathOf(env.Layout(), s.Silent)
 	}
 	return text + fullMetadataDisks(env)
 }

@@ -1,8 +1,10 @@
 package networks
 
 import (
+	"cmp"
 	"fmt"
 	"net/netip"
+	"slices"
 	"strings"
 )
 
@@ -32,17 +34,7 @@ func (h Host) String() string {
 // Choose returns the host's own address in a network. If the host has one of IPv4 and one of IPv6,
 // it is the one whose family the setting names first. The error says what the host has.
 func (h Host) Choose(n Network) (Address, error) {
-	var in Host
-	for _, prefix := range n.Prefixes {
-		if len(in) > 0 && in[0].IP.Is4() != prefix.Addr().Is4() {
-			continue
-		}
-		for _, a := range h {
-			if prefix.Contains(a.IP) && !h.floats(a) {
-				in = append(in, a)
-			}
-		}
-	}
+	in := h.in(n)
 	switch len(in) {
 	case 0:
 		return Address{}, refuse(ErrNone, "this host has no address in the %v; it has %v", n, h.Reachable())
@@ -50,6 +42,80 @@ func (h Host) Choose(n Network) (Address, error) {
 		return in[0], nil
 	}
 	return Address{}, refuse(ErrSeveral, "this host has several addresses in the %v: %v", n, in)
+}
+
+// in returns the host's own addresses in a network, of the first family that it has there.
+func (h Host) in(n Network) (in Host) {
+	for _, prefix := range n.Prefixes {
+		if len(in) > 0 && in[0].IP.Is4() != prefix.Addr().Is4() {
+			continue
+		}
+		in = append(in, h.where(func(a Address) bool { return prefix.Contains(a.IP) }).own(h)...)
+	}
+	return in
+}
+
+// own returns the addresses that do not float on a host, each once. Hosts with direct cables have
+// the same address on several interfaces.
+func (h Host) own(on Host) (own Host) {
+	for _, a := range h {
+		switch i := slices.IndexFunc(own, func(o Address) bool { return o.IP == a.IP }); {
+		case on.floats(a):
+		case i < 0:
+			own = append(own, a)
+		case cmp.Or(strings.Compare(a.Interface, own[i].Interface), a.Subnet.Compare(own[i].Subnet)) < 0: // whatever the order
+			own[i] = a
+		}
+	}
+	return own
+}
+
+func (h Host) where(match func(Address) bool) Host {
+	return slices.DeleteFunc(slices.Clone(h), func(a Address) bool { return !match(a) })
+}
+
+// prefer returns the addresses that match, or all of them if none does.
+func (h Host) prefer(match func(Address) bool) Host {
+	if some := h.where(match); len(some) > 0 {
+		return some
+	}
+	return h
+}
+
+// main returns the host's only address. It prefers the interfaces of the default routes, and then
+// IPv4.
+func (h Host) main(defaults []string) (netip.Addr, error) {
+	all := h.Reachable()
+	candidates := all.prefer(func(a Address) bool { return slices.Contains(defaults, a.Interface) }).own(h)
+	switch candidates = candidates.prefer(func(a Address) bool { return a.IP.Is4() }); len(candidates) {
+	case 0:
+		return netip.Addr{}, refuse(ErrNone, "this host has no network address")
+	case 1:
+		return candidates[0].IP, nil
+	}
+	return netip.Addr{}, refuse(ErrSeveral, "this host has several addresses (%v)", all)
+}
+
+// lasting returns the host's first address in the subnet of one that is temporary or floats. It
+// returns any other address as it is.
+func (h Host) lasting(ip netip.Addr) netip.Addr {
+	own := h.own(h)
+	near := own.where(func(a Address) bool { return a.Subnet.Contains(ip) })
+	if len(near) == 0 || slices.ContainsFunc(near, func(a Address) bool { return a.IP == ip }) {
+		return ip
+	}
+	return near[0].IP
+}
+
+// Like returns the addresses that could replace one that the host has lost: those of its family
+// that other hosts can reach.
+func (h Host) Like(lost netip.Addr) (all []string) {
+	for _, a := range h.Reachable().own(h) {
+		if a.IP.Is4() == lost.Unmap().Is4() {
+			all = append(all, a.IP.String())
+		}
+	}
+	return all
 }
 
 // floats tells whether an address is there besides the interface's own one, and may move to another

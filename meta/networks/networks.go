@@ -7,11 +7,15 @@
 //
 // # DESIGN
 //
-// Invariant: a daemon listens at the host's own address in the network that the setting names, or
-// at none. If the host has no address there, or several, the choice fails and says what the host
-// has. Nothing falls back to another network.
+// Invariants:
+//   - A daemon listens at the host's own address in the network that the setting names, or at none.
+//     If the host has no address there, or it is unclear which one to take, the choice fails and says
+//     what the host has. Nothing falls back to another network.
+//   - Only a Chooser chooses, and a choice that it has kept stands while the host has the address.
+//   - A floating, temporary or tentative address is never chosen.
 //
-// The package only decides. Here is all that it asks the system. No goroutines, no locks.
+// The file here.go has all that the package asks the kernel. There are no goroutines. A lock on its
+// directory guards the file of the choices.
 package networks
 
 import (

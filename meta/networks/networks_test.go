@@ -144,8 +144,5 @@ func TestThisHostHasLoopback(t *testing.T) {
 	if err != nil || !slices.ContainsFunc(h, func(a Address) bool { return a.IP.IsLoopback() && a.Interface == "lo" }) {
 		t.Errorf("%+v, %v", h, err)
 	}
-	const list = "fd000000000000000000000000000005 02 40 00 80     eth0\nfd000000000000000000000000000006 02 40 00 01     eth0\nnonsense\n"
-	if brief := unlastingIn(list); len(brief) != 1 || !brief[netip.MustParseAddr("fd00::6")] {
-		t.Errorf("addresses that do not last: %v", brief)
-	}
+
 }

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
+	"net/netip"
 	"os"
 	"path/filepath"
 	"strings"
@@ -128,7 +129,7 @@ func newBench(t *testing.T) *bench {
 func (b *bench) start() {
 	store, socket, inUse := ok(b.admin.BlockClient()), "unix:"+filepath.Join(b.directory, "nbd.sock"), b.inUse
 	catalog := target.NewVolumes(store, ok(b.admin.Conn()).Meta, 0)
-	catalog.Share(ok(b.admin.Conn()).Client.Leader, 0, slog.New(slog.DiscardHandler))
+	catalog.Share(func() (netip.Addr, error) { return netip.ParseAddr("127.0.0.1") }, 0, slog.New(slog.DiscardHandler))
 	frontEnd := ok(target.Start(b.t.Context(), target.Config{Catalog: catalog, NBD: []string{socket}}))
 	server := ok(Start(Config{Directory: b.directory, Kind: NBD, Admin: b.admin, Catalog: catalog, NBDServer: socket, Logger: slog.New(slog.DiscardHandler),
 		Kernel: func() (*attach.Host, error) { return b.host, nil },

@@ -114,7 +114,7 @@ func addThisMachine(ctx context.Context, env *cmdutil.Env, g *report.Gathering) 
 	fmt.Fprintln(env.Err, "collecting from this host")
 	l := env.Layout()
 	logs, _ := filepath.Glob(filepath.Join(l.Log, "*.log")) // the pattern is good
-	for _, name := range append(logs, l.BootstrapList(), host.ServicesFile(l), l.Networks(), l.Location(), l.HostID()) {
+	for _, name := range append(logs, l.BootstrapList(), host.ServicesFile(l), l.Networks(), l.Addresses(), l.Location(), l.HostID()) {
 		if text, err := endOf(name); err == nil {
 			g.Add("this-machine/"+filepath.Base(name), text)
 		}

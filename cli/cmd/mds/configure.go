@@ -119,6 +119,9 @@ func configureMDS(env *cmdutil.Env, dir string, to map[uint64]string, change fun
 	if err != nil {
 		return err
 	}
+	if err := host.SelectAddress(env.Layout(), now); err != nil {
+		return err
+	}
 	return env.Show(movedView(all), func(w io.Writer) error {
 		for _, m := range movedView(all) {
 			if m.Address == m.Before {

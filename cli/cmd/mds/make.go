@@ -256,7 +256,7 @@ func placeMDS(ctx context.Context, env *cmdutil.Env, m *makeOptions) error {
 	}
 	here, err := admin.ParseNetworks(m.networks)
 	if !m.first {
-		here, err = env.Admin().Networks(ctx, env.Timeout)
+		here, err = host.AskNetworks(ctx, env, env.Timeout)
 	}
 	if err != nil {
 		return err

@@ -48,7 +48,7 @@ func serveMapped(env *cmdutil.Env, cmd *cobra.Command, kernel *attach.Host, m at
 			return nil, err
 		}
 		m.Servers, m.Log = []string{mappedSocket(kernel, m.Volume)}, h.Logger
-		if err := serveNBD(ctx, s, h, &c, m.Servers); err != nil {
+		if err := serveNBD(ctx, env, s, h, &c, m.Servers); err != nil {
 			return nil, err
 		}
 		r, err := startMapping(ctx, kernel, m, &c)
@@ -67,11 +67,11 @@ func mappedSocket(host *attach.Host, volume string) string {
 }
 
 // serveNBD serves the cluster's volumes and ploop disks over NBD, until c is closed.
-func serveNBD(ctx context.Context, s *daemon.ClusterStore, h daemon.Runtime, c *cmdutil.Closers, addresses []string) error {
+func serveNBD(ctx context.Context, env *cmdutil.Env, s *daemon.ClusterStore, h daemon.Runtime, c *cmdutil.Closers, addresses []string) error {
 	names := files.NewClient(files.Config{Meta: s.Meta, Store: s.Store, Identity: s.Identity, Logger: h.Logger, RoomWait: cmdutil.DefaultRoomWait})
 	c.Add(names.Close)
 	catalog := target.NewVolumes(s.Store, s.Meta, cmdutil.DefaultRoomWait)
-	catalog.Share(s.Meta.Leader, 0, h.Logger)
+	catalog.Share(host.ForwardAddress(env.Layout(), s.Meta.Leader), 0, h.Logger)
 	catalog.ServeDisks(namespace.New(names))
 	server, err := target.Start(ctx, target.Config{Catalog: catalog, NBD: addresses, WaitForSpace: true, Logger: h.Logger, Registry: h.Registry})
 	if err == nil {

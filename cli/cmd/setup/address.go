@@ -1,15 +1,15 @@
 package setup
 
 import (
+	"context"
+	"errors"
 	"net"
-	"os"
-	"slices"
 	"strconv"
-	"strings"
 
 	"pstorage/admin"
 	"pstorage/cli/cmdutil"
 	"pstorage/cli/host"
+	"pstorage/cli/plan"
 	"pstorage/meta/discovery"
 	"pstorage/meta/networks"
 )
@@ -25,14 +25,14 @@ func firstAddress(given string, t networks.Texts) (string, error) {
 		return here.OnBack(strconv.Itoa(discovery.DefaultPort))
 	}
 	if given == "" {
-		all, err := networks.Here()
-		if err != nil {
-			return "", err
+		ip, err := here.Chooser.Main()
+		switch {
+		case errors.Is(err, networks.ErrNone):
+			return "", cmdutil.Usagef("%v; configure one, or use -a 127.0.0.1 for a test", err)
+		case err != nil:
+			return "", cmdutil.Usagef("%v; select the one for cluster traffic with -a", err)
 		}
-		routes, _ := os.ReadFile("/proc/net/route") // without it, the host must have only one address
-		if given, err = mainAddress(all.Reachable(), string(routes)); err != nil {
-			return "", err
-		}
+		given = ip.String()
 	}
 	address, err := ownAddress(given)
 	if err != nil {
@@ -54,30 +54,54 @@ func ownAddress(given string) (string, error) {
 	return address, nil
 }
 
-// mainAddress returns the host's only address. It prefers the interface of the default route, and
-// then IPv4. routes is the text of /proc/net/route.
-func mainAddress(all networks.Host, routes string) (string, error) {
-	var defaults []string
-	for line := range strings.Lines(routes) {
-		if f := strings.Fields(line); len(f) > 7 && f[1] == "00000000" && f[7] == "00000000" {
-			defaults = append(defaults, f[0])
+// chooseAddress determines the address of a joining host, unless one was given. The cluster names
+// its networks only to hosts that it has authenticated, so until then the choice is provisional.
+func (j *joiner) chooseAddress(ctx context.Context, authenticated bool) error {
+	var t networks.Texts
+	if authenticated {
+		now, err := j.env.Admin().Networks(ctx, j.env.Timeout)
+		if err != nil {
+			return err
 		}
+		t = now.Texts
 	}
-	candidates := prefer(all, func(a networks.Address) bool { return slices.Contains(defaults, a.Interface) })
-	candidates = prefer(candidates, func(a networks.Address) bool { return a.IP.Is4() })
-	switch len(candidates) {
-	case 0:
-		return "", cmdutil.Usagef("this host has no network address; configure one, or use -a 127.0.0.1 for a test")
-	case 1:
-		return candidates[0].IP.String(), nil
+	here, err := host.Networks(j.env.Layout(), t)
+	if err != nil {
+		return err
 	}
-	return "", cmdutil.Usagef("this host has several addresses (%v); select the one for cluster traffic with -a", all)
+	chosen := j.options.address
+	if chosen == "" {
+		ip, err := here.Chooser.Towards(here.Back, []string{j.server})
+		if errors.Is(err, networks.ErrSeveral) {
+			return cmdutil.Usagef("%w; select one with -a", err)
+		} else if err != nil {
+			return cmdutil.Coded(cmdutil.ExitUsage, err)
+		}
+		chosen = ip.String()
+	}
+	if j.address, err = ownAddress(chosen); err != nil {
+		return err
+	}
+	return here.CheckBack(j.address)
 }
 
-// prefer returns the addresses that match, or all of them if none does.
-func prefer(all networks.Host, match func(networks.Address) bool) networks.Host {
-	if some := slices.DeleteFunc(slices.Clone(all), func(a networks.Address) bool { return !match(a) }); len(some) > 0 {
-		return some
+// keepAddress stores the choice for the host's further servers and its front ends.
+func (j *joiner) keepAddress() error { return host.SelectAddress(j.env.Layout(), j.address) }
+
+// keepingAddress has the plan of an authenticated host begin with keepAddress.
+func (j *joiner) keepingAddress(steps plan.Plan) (plan.Plan, error) {
+	if !j.authenticated || j.plan.DryRun {
+		return steps, nil
 	}
-	return all
+	if len(steps) == 0 {
+		return nil, j.keepAddress()
+	}
+	run := steps[0].Run
+	steps[0].Run = func(ctx context.Context, progress plan.Progress) error {
+		if err := j.keepAddress(); err != nil {
+			return err
+		}
+		return run(ctx, progress)
+	}
+	return steps, nil
 }

@@ -3,13 +3,10 @@ package setup
 import (
 	"fmt"
 	"net"
-	"net/netip"
 	"strings"
 	"testing"
 	"testing/synctest"
 	"time"
-
-	"pstorage/meta/networks"
 )
 
 func TestClocksAreComparedDespiteASlowReply(t *testing.T) {
@@ -35,21 +32,4 @@ func TestAPathThatDropsLargePacketsIsFound(t *testing.T) {
 			}
 		}
 	})
-}
-
-func TestTheMainAddressIsThatOfTheDefaultRoute(t *testing.T) {
-	on := func(card, ip string) networks.Address {
-		address := netip.MustParseAddr(ip)
-		return networks.Address{IP: address, Subnet: netip.PrefixFrom(address, 24), Interface: card}
-	}
-	all := networks.Host{on("docker0", "172.17.0.1"), on("eth0", "fd00::1"), on("eth0", "10.0.0.1")}
-	const routes = "docker0 000011AC 00000000 0001 0 0 0 0000FFFF 0 0 0\neth0 00000000 FE00000A 0003 0 0 0 00000000 0 0 0\n"
-	if got, err := mainAddress(all, routes); got != "10.0.0.1" {
-		t.Errorf("%s, %v", got, err)
-	}
-	for _, unclear := range []networks.Host{all, nil} {
-		if got, err := mainAddress(unclear, ""); err == nil || !strings.Contains(err.Error(), "-a") {
-			t.Errorf("%v: %s, %v", unclear, got, err)
-		}
-	}
 }

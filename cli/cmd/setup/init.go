@@ -168,7 +168,7 @@ func (o *initOptions) createCluster(env *cmdutil.Env, dir, address string) error
 	if err != nil {
 		return err
 	}
-	return env.Admin().SaveNetworks(o.networks)
+	return errors.Join(env.Admin().SaveNetworks(o.networks), host.SelectAddress(env.Layout(), address))
 }
 
 func enableTrash(ctx context.Context, env *cmdutil.Env) error {

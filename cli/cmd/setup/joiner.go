@@ -1,7 +1,6 @@
 package setup
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -34,7 +33,8 @@ type joiner struct {
 	oldCluster    bool        // it would give a vote to every metadata server
 	mds           *metadataServer
 	hasDisks      bool   // the host has or gets chunk servers
-	ip            string // from which the host reaches the cluster
+	server        string // a metadata server that the host reaches
+	address       string // the host's own, with the port for a metadata server
 	old           predecessor
 	superfluous   bool // the cluster has turned out to have enough metadata servers
 }
@@ -69,6 +69,9 @@ func (j *joiner) inspect(ctx context.Context) (err error) {
 		}
 	}
 	if j.authenticated {
+		if err := j.chooseAddress(ctx, true); err != nil {
+			return err
+		}
 		if err := j.checkKey(ctx); err != nil {
 			return err
 		}
@@ -170,8 +173,8 @@ func (j *joiner) checkNetwork(ctx context.Context) error {
 		return err
 	}
 	defer conn.Close()
-	j.ip = conn.LocalAddr().(*net.TCPAddr).IP.String()
-	if j.address, err = ownAddress(cmp.Or(j.address, j.ip)); err != nil || j.skipChecks {
+	j.server = conn.RemoteAddr().String()
+	if err := j.chooseAddress(ctx, false); err != nil || j.skipChecks {
 		return err
 	}
 	if j.token != nil {
@@ -199,7 +202,8 @@ func (j *joiner) checkHost(ctx context.Context) error {
 
 // checkAgainstCluster has the checks that need a certificate.
 func (j *joiner) checkAgainstCluster(ctx context.Context) error {
-	err := errors.Join(checkClock(ctx, j.env), checkHostID(ctx, j.env, j.ip), checkIdentity(ctx, j.env))
+	ip, _, _ := net.SplitHostPort(j.address) // it was checked
+	err := errors.Join(checkClock(ctx, j.env), checkHostID(ctx, j.env, ip), checkIdentity(ctx, j.env))
 	if err == nil && j.hasDisks {
 		err = checkDataPorts(ctx, j.env, len(j.disks) > 0)
 	}
@@ -237,7 +241,7 @@ func (j *joiner) steps(ctx context.Context) (steps plan.Plan, err error) {
 	if j.witness && j.roles.Any(trust.Admin) && (!j.authenticated || needsTwoHostReplicas(ctx, j.env)) {
 		steps = append(steps, step("set replicas=2:1 as the default, unless three hosts have disks", j.setTwoHostReplicas))
 	}
-	return append(steps, j.frontEndSteps(ctx)...), nil
+	return j.keepingAddress(append(steps, j.frontEndSteps(ctx)...))
 }
 
 // keySteps returns the step that gives the host the disk key, if it has anything to encrypt.
@@ -272,6 +276,12 @@ func (j *joiner) authenticate(ctx context.Context) error {
 	if err := j.readMembers(ctx); err != nil {
 		return err
 	}
+	if err := j.chooseAddress(ctx, true); err != nil {
+		return err
+	}
+	if err := j.keepAddress(); err != nil {
+		return err
+	}
 	if err := j.checkKey(ctx); err != nil || j.skipChecks {
 		return err
 	}
@@ -300,7 +310,11 @@ func (j *joiner) metadataSteps(ctx context.Context, disks diskPlan) plan.Plan {
 	case !j.mayCreateServer():
 		return nil
 	}
-	title := fmt.Sprintf("create a metadata server at %s, unless the cluster has %d", j.address, j.serverLimit())
+	at := " at " + j.address
+	if !j.authenticated && j.options.address == "" { // the cluster's back network may change the choice
+		at = ""
+	}
+	title := fmt.Sprintf("create a metadata server%s, unless the cluster has %d", at, j.serverLimit())
 	create := step(title, func(ctx context.Context) (err error) {
 		j.superfluous, err = j.mds.join(ctx, disks.metadataDir, j.address, j.serverLimit())
 		if j.superfluous && j.witness {

@@ -51,7 +51,7 @@ type options struct {
 func (o *options) addFlags(cmd *cobra.Command) {
 	cmd.Flags().StringArrayVar(&o.disks, "disk", nil, "`DEVICE` or directory for a chunk server; repeat the flag for each disk")
 	cmd.Flags().StringVar(&o.metadata, "metadata", "", "`DEVICE` or directory for the metadata server (default: the system disk)")
-	cmd.Flags().StringVarP(&o.address, "address", "a", "", "`HOST[:PORT]` for this host's metadata server (default: detected)")
+	cmd.Flags().StringVarP(&o.address, "address", "a", "", "`HOST[:PORT]` of this host for cluster traffic, with the metadata server's port (default: detected)")
 	cmd.Flags().BoolVar(&o.skipChecks, "skip-checks", false, "do not check the clock, the ports and the MTU")
 	o.disk.AddFlags(cmd)
 	o.plan.AddFlags(cmd)
