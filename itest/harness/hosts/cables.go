@@ -11,6 +11,8 @@ import (
 type Cable struct {
 	Card string
 	Peer *Host // nil: it leads to a switch
+	// Front is set if the cable carries only the traffic of clients.
+	Front bool
 
 	hub   space
 	ports []string

@@ -107,7 +107,9 @@ func wireSeparate(h *Host) error {
 			return err
 		}
 	}
-	return errors.Join(h.plug("eth0", "hub", h.port()), h.plug("eth1", "front", fmt.Sprint("front", h.index)))
+	err := errors.Join(h.plug("eth0", "hub", h.port()), h.plug("eth1", "front", fmt.Sprint("front", h.index)))
+	h.cables[1].Front = true
+	return err
 }
 
 func wireFrontClient(c, _ *Host) error {
@@ -119,6 +121,7 @@ func wireFrontClient(c, _ *Host) error {
 // carrier while they stay configured.
 func wireMesh(h *Host) error {
 	err := wireBridged(h)
+	h.cables[0].Front = true
 	for _, peer := range h.net.hosts {
 		if peer == h {
 			continue
