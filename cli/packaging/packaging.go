@@ -3,7 +3,7 @@
 //
 //	systemd   units
 //	etc       configuration files as a new host gets them
-//	modprobe  and sysusers: files for the system's directories of these names
+//	modprobe  sysusers and udev: files for the system's directories of these names
 //	topics    help that belongs to no command
 //	scripts   what the package managers run; nfpm.yaml describes the packages
 package packaging
@@ -27,7 +27,7 @@ import (
 	"pstorage/cli/manual"
 )
 
-//go:embed systemd etc modprobe sysusers topics
+//go:embed systemd etc modprobe sysusers udev topics
 var embedded embed.FS
 
 // Group is the system group whose members may use a cluster's commands without being root.
@@ -39,6 +39,7 @@ const Generator = "pstorage-generator"
 // directories says where the embedded directories are installed, below the prefix.
 var folders = map[string]string{
 	"systemd": "lib/systemd/system", "etc": "share/pstorage/etc", "modprobe": "lib/modprobe.d", "sysusers": "lib/sysusers.d",
+	"udev": "lib/udev/rules.d",
 }
 
 // Settings returns daemons.env as a new host gets it.
