@@ -19,6 +19,9 @@ import (
 	"pstorage/target/nbd/attach"
 )
 
+// resourceDir has the records and sockets of resources, in the cluster's runtime directory.
+const resourceDir = "ha"
+
 // highAvailability describes this host to the leading metadata server.
 func highAvailability(env *cmdutil.Env, meta *client.Client, volumes *blockstore.Client, identity blockstore.Identity, host *target.Registered) *target.HA {
 	return &target.HA{
@@ -26,7 +29,7 @@ func highAvailability(env *cmdutil.Env, meta *client.Client, volumes *blockstore
 		Hello: &hapb.Hello{HostId: host.HostID, Name: host.HostName, Place: identity.Place,
 			Incarnation: identity.Incarnation, Client: identity.ID[:], Version: cmdutil.Version},
 		Served: volumes.Requests,
-		Folder: filepath.Join(env.Layout().Run, "ha"),
+		Folder: filepath.Join(env.Layout().Run, resourceDir),
 		Map:    mapDisk,
 		Unmap: func(ctx context.Context, volume, server string, force bool) error {
 			return unmapDisk(ctx, env, volume, server, force)

@@ -53,6 +53,12 @@ func Booted() bool {
 	return err == nil
 }
 
+// ShuttingDown reports whether systemd is shutting this machine down.
+func ShuttingDown(ctx context.Context) bool {
+	state, _ := systemctl(ctx, "show", "--value", "--property=SystemState") // without an answer, it is not known to be
+	return strings.TrimSpace(state) == "stopping"
+}
+
 // Installed reports whether systemd manages this machine, and has a unit.
 func Installed(ctx context.Context, unit string) bool {
 	if !Booted() {

@@ -30,6 +30,7 @@ func TestAHostStopsItsClientsBeforeItsServers(t *testing.T) {
 	const (
 		mds, cs, frontEnds = "pstorage-mdsd.service", "pstorage-csd@local-cs.service", "pstorage-targetd.service"
 		mapping, mount     = "pstorage-nbd@demo.service", "pstorage-mount@cluster.service"
+		cleanup            = "pstorage-unmap.service"
 		guests             = " libvirtd.service libvirt-guests.service pve-guests.service pve-ha-lrm.service"
 	)
 	for _, c := range []struct {
@@ -40,7 +41,7 @@ func TestAHostStopsItsClientsBeforeItsServers(t *testing.T) {
 		{"with an initiator", "open-iscsi.service iscsi.service iscsi-shutdown.service blk-availability.service", map[string]string{
 			frontEnds: "open-iscsi.service iscsi.service iscsi-shutdown.service blk-availability.service srv.mount"}},
 		{"with guests", mapping + " " + mount + " blk-availability.service" + guests, map[string]string{
-			frontEnds: mapping + guests, cs: mount,
+			frontEnds: cleanup + guests, cleanup: mapping + guests, "blk-availability.service": "srv.mount", cs: mount,
 			mapping: "srv.mount blk-availability.service" + guests, mount: "srv.mount" + guests}},
 		{"with servers on network disks", "", map[string]string{
 			"san.mount": "pstorage-csd@san-cs.service", "nfs.mount": "pstorage-csd@nfs-cs.service"}},
@@ -105,8 +106,13 @@ func installHost(t *testing.T, enabled string) string {
 	root, err := os.MkdirTemp("/tmp", "units") // other users cannot enter t.TempDir
 	must(t, err)
 	t.Cleanup(func() { must(t, os.RemoveAll(root)) })
+	const fstab = `LABEL=a /local ext4 nofail
+LABEL=b /srv ext4 _netdev,nofail
+LABEL=c /san ext4 _netdev
+server:/ /nfs nfs4 defaults
+`
 	files := map[string]string{
-		"etc/fstab":                                "LABEL=a /local ext4 nofail\nLABEL=b /srv ext4 _netdev,nofail\nLABEL=c /san ext4 _netdev\nserver:/ /nfs nfs4 defaults\n",
+		"etc/fstab":                                fstab,
 		"etc/pstorage/daemons.env":                 "CLUSTER=pcs1\n",
 		"etc/pstorage/clusters/pcs1/services.list": "mds 1 /local/mds\ncs 1025 /local/cs\ncs 1026 /san/cs\ncs 1027 /nfs/cs\n",
 		"generated/host.target":                    "[Unit]\nWants=local-fs.target remote-fs.target " + enabled + "\n",

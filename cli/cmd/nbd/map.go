@@ -17,6 +17,7 @@ import (
 	"pstorage/admin/views"
 	"pstorage/cli/cmdutil"
 	"pstorage/cli/daemon"
+	"pstorage/cli/systemd"
 	"pstorage/target/nbd/attach"
 )
 
@@ -205,6 +206,20 @@ func flushMappedCommand(env *cmdutil.Env) *cobra.Command {
 	}
 	cmd.Flags().BoolVar(&readOnly, "read-only", false, "skip the flush because the device is read-only")
 	return cmd
+}
+
+// unmapAtShutdownCommand is the command of pstorage-unmap.service.
+func unmapAtShutdownCommand(env *cmdutil.Env) *cobra.Command {
+	return &cobra.Command{
+		Use: "unmap-at-shutdown", Short: "Unmap the remaining devices if the host is shutting down", Hidden: true,
+		Args: cmdutil.Exactly(),
+		RunE: env.RunE(func(ctx context.Context, _ *cmdutil.Env, _ []string) error {
+			if !systemd.ShuttingDown(ctx) {
+				return nil
+			}
+			return daemon.UnmapOrphans(ctx)
+		}),
+	}
 }
 
 // completeMapped completes the names of mapped volumes.

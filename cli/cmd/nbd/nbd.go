@@ -65,7 +65,7 @@ trusted network.`,
 	cmd.PersistentFlags().BoolVar(&env.Insecure, "insecure-network", false,
 		"allow unencrypted, unauthenticated connections to non-loopback addresses")
 	cmd.AddCommand(mapCommand(env), unmapCommand(env), flushMappedCommand(env), listMappedCommand(env), listExportsCommand(env),
-		exportCommand(env), unexportCommand(env), exportsCommand(env), unblockCommand(env))
+		exportCommand(env), unexportCommand(env), exportsCommand(env), unblockCommand(env), unmapAtShutdownCommand(env))
 	return cmd
 }
 

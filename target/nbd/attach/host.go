@@ -204,7 +204,7 @@ func (h *Host) Unmap(ctx context.Context, name string, force bool) (Status, erro
 				return s, err
 			}
 		}
-		err := h.disconnect(ctx, s)
+		err := h.Disconnect(ctx, s)
 		if err == nil {
 			h.awaitSupervisor(ctx, s.Volume)
 		}
@@ -260,8 +260,8 @@ const (
 	pollEnds   = 20 * time.Millisecond
 )
 
-// disconnect ends a device and waits until it is gone.
-func (h *Host) disconnect(ctx context.Context, s Status) error {
+// Disconnect ends a device without a flush, and waits until it is gone.
+func (h *Host) Disconnect(ctx context.Context, s Status) error {
 	ctx, cancel := context.WithTimeout(ctx, endTimeout)
 	defer cancel()
 	if err := h.Kernel.Disconnect(s.Index); err != nil {

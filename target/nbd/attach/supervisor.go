@@ -124,7 +124,7 @@ func (k *supervisor) undo(ctx context.Context, err error) error {
 	if err == nil || k.found {
 		return err
 	}
-	return errors.Join(err, k.disconnect(ctx, Status{Record: k.record}))
+	return errors.Join(err, k.Disconnect(ctx, Status{Record: k.record}))
 }
 
 // restore takes over the connections of an old record, and its volume's identity for adopt.
