@@ -125,8 +125,13 @@ func (s *Site) newMachine(ctx context.Context, i int, base string, disks int) (*
 
 // make runs make for a version, and leaves bin/pstorage as it is.
 func (s *Site) make(ctx context.Context, goal, version string, more ...string) error {
+	return runMake(ctx, s.dir, goal, version, more...)
+}
+
+// runMake is Site.make for any directory.
+func runMake(ctx context.Context, dir, goal, version string, more ...string) error {
 	return run(ctx, append([]string{"make", goal, "VERSION=" + version,
-		"PROGRAM=" + filepath.Join(s.dir, "pstorage-"+version), "PACKAGES=" + filepath.Join(s.dir, "packages")}, more...)...)
+		"PROGRAM=" + filepath.Join(dir, "pstorage-"+version), "PACKAGES=" + filepath.Join(dir, "packages")}, more...)...)
 }
 
 // Close shuts the hosts down. Their journals stay in their roots.

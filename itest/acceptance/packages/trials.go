@@ -17,6 +17,7 @@ func Trials(env *trial.Env) []trial.Trial {
 		{Name: "packages-deb", Run: j.packagesTrial(Layout{Format: Deb, Versions: both}, (*Site).Life)},
 		{Name: "packages-rpm", Run: j.packagesTrial(Layout{Format: RPM, Versions: both}, (*Site).Life)},
 		{Name: "packages-release", Run: j.packagesTrial(Layout{Format: Deb, Versions: both}, (*Site).FromRelease)},
+		{Name: "packages-host", Run: j.guestHost},
 		{Name: "jobs", Run: j.packagesTrial(Layout{Format: Deb, Versions: []string{first}, Disks: 2, Spare: true}, (*Site).Jobs)},
 	}
 }
