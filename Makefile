@@ -40,7 +40,7 @@ RELOAD = if [ -z "$(DESTDIR)" ] && [ -d /run/systemd/system ] && [ $$(id -u) = 0
 
 .PHONY: help build run proto docs install uninstall packages image clean
 .PHONY: test quick test-all test-deps lint test-unit test-sim test-e2e test-race test-soak test-release
-.PHONY: test-compat-0.4 test-compat-0.5
+.PHONY: test-compat-0.4 test-compat-0.5 test-arm64
 .PHONY: soak race seeds fuzz sim replay sim-bugs model bench judge interop
 # Tests in real time must not share the machine with another tier.
 .NOTPARALLEL:
@@ -72,9 +72,10 @@ test-deps:
 ## test-sim   Run the simulations, the models and the planted bugs, with fixed seeds.
 ## test-e2e   Test real daemons with real clients, a browser and old releases (as root).
 ## test-race  Test the data path, the leader and HA with the race detector (requires a C compiler).
-## test-release  Run the tests that are too slow for CI (itest/runner/release-tests.txt), and the next two.
+## test-release  Run the tests that are too slow for CI (itest/runner/release-tests.txt), and the next three.
 ## test-compat-0.4, test-compat-0.5  Run that release's end-to-end tests against today's binary.
-test-unit test-sim test-e2e test-race test-release test-compat-0.4 test-compat-0.5: test-%:
+## test-arm64 Test the formats and the daemons for arm64 (requires qemu-user).
+test-unit test-sim test-e2e test-race test-release test-compat-0.4 test-compat-0.5 test-arm64: test-%:
 	@$(RUN_TIER) $*
 
 ## test-soak  Run each step of the soak test once, with one guest and a fixed seed (as root).

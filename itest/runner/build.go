@@ -21,6 +21,8 @@ type build struct {
 	env    []string
 	// shipped builds ignore TEST_GOFLAGS, with which the Makefile trades speed for compile time.
 	shipped bool
+	// emulator runs the programs of a build for another processor.
+	emulator string
 }
 
 var (
@@ -112,6 +114,9 @@ func testsIn(source string) (tests []test) {
 
 // compile brings the test programs of the jobs up to date.
 func (b build) compile(ctx context.Context, jobs []job) error {
+	if err := b.findEmulator(); err != nil {
+		return err
+	}
 	byOutput := map[string][]string{}
 	for _, j := range jobs {
 		output := filepath.Dir(j.program) + "/"
@@ -128,7 +133,7 @@ func (b build) compile(ctx context.Context, jobs []job) error {
 // compileProduct builds the pstorage binary, and returns its absolute path. It keeps the symbol
 // table, which the harness needs to give a daemon a wrong clock.
 func (b build) compileProduct(ctx context.Context) (string, error) {
-	program, err := filepath.Abs(filepath.Join(cacheDir, "tests", "pstorage"))
+	program, err := filepath.Abs(filepath.Join(cacheDir, "tests", b.name, "pstorage"))
 	if err == nil {
 		_, err = b.goTool(ctx, "build", "-ldflags=-w", "-o", program, ".")
 	}

@@ -136,6 +136,10 @@ func (s stage) prepare(ctx context.Context, jobs []job) ([]string, error) {
 		return slices.Concat(lazyCollector, env), nil
 	}
 	program, err := build{shipped: !s.short}.compileProduct(ctx)
+	if s.product != nil && err == nil {
+		env = append(env, "PSTORAGE_TEST_NATIVE_PROGRAM="+program)
+		program, err = s.product.emulateProduct(ctx)
+	}
 	if s.version != "" {
 		env = append(env, installing(program))
 	}
@@ -188,7 +192,7 @@ func (s stage) runJob(ctx context.Context, j job, env []string) (result, error) 
 	defer log.Close()
 	args := []string{"-test.v=test2json", "-test.paniconexit0", "-test.count=1", fmt.Sprint("-test.timeout=", jobTimeout), fmt.Sprint("-test.short=", s.short)}
 	args = append(args, "-test.run="+pattern(j.run), "-test.skip="+pattern(j.skip))
-	command := exec.CommandContext(ctx, j.program, append(args, s.flags...)...)
+	command := s.build.command(ctx, j.program, append(args, s.flags...)...)
 	// Unlike a pipe, a file does not make us wait for processes that a crashed test leaves behind.
 	command.Dir, command.Env, command.Stdout, command.Stderr = filepath.Join(s.build.source, j.dir), env, log, log
 	start := time.Now()

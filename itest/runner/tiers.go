@@ -22,6 +22,8 @@ type stage struct {
 	onlyGo bool
 	// daemons is set if the tests start the pstorage binary.
 	daemons bool
+	// product is the build of that binary, if it is for another processor.
+	product *build
 	// follows is the short stage that runs the same tests, or some of them.
 	follows string
 	// release stages run the tests that all others leave out.
@@ -62,12 +64,14 @@ var tiers = map[string][]stage{
 		{name: "short-sim", packages: under("itest/sim"), tests: everyTest, flags: oneProcessor, short: true, onlyGo: true, budget: 30 * time.Second},
 		{name: "smoke", packages: under("itest/smoke"), short: true, onlyGo: true, daemons: true},
 	},
-	"unit":       {unit},
-	"sim":        {sim, plantedBugs},
-	"e2e":        {e2ePrograms, e2e, quickCompat},
-	"race":       {{name: "race", packages: isConcurrent, build: raceBuild, flags: raceFlags, short: true, budget: 4 * time.Minute}},
-	"race-all":   {{name: "race-all", packages: not(under("itest")), build: raceBuild, flags: raceFlags, short: true, slow: true}},
-	"release":    {unit.forRelease(), sim.forRelease(), plantedBugs.forRelease(), e2ePrograms, e2e.forRelease(), testsOf("0.4"), testsOf("0.5")},
+	"unit":     {unit},
+	"sim":      {sim, plantedBugs},
+	"e2e":      {e2ePrograms, e2e, quickCompat},
+	"race":     {{name: "race", packages: isConcurrent, build: raceBuild, flags: raceFlags, short: true, budget: 4 * time.Minute}},
+	"race-all": {{name: "race-all", packages: not(under("itest")), build: raceBuild, flags: raceFlags, short: true, slow: true}},
+	"release": append([]stage{unit.forRelease(), sim.forRelease(), plantedBugs.forRelease(), e2ePrograms, e2e.forRelease(),
+		testsOf("0.4"), testsOf("0.5")}, arm64...),
+	"arm64":      arm64,
 	"compat-0.4": {e2ePrograms, testsOf("0.4")},
 	"compat-0.5": {e2ePrograms, testsOf("0.5")},
 }

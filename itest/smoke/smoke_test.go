@@ -4,6 +4,7 @@ package smoke
 
 import (
 	"bytes"
+	"cmp"
 	"net/url"
 	"os"
 	"path/filepath"
@@ -44,9 +45,13 @@ func TestNBDAndISCSIShareDataThatSurvivesACrash(t *testing.T) {
 	zeros, first, second := make([]byte, volumeSize), blocktest.Bytes(1, volumeSize), blocktest.Bytes(2, volumeSize)
 	replaceOverNBD(t, up, zeros, first)
 	replaceOverISCSI(t, up, first, second)
-	up.Kill()
-	must(t, up.Again(ctx))
-	replaceOverNBD(t, up, second, first)
+	// If the binary is for another processor, each reads what the other has written.
+	for _, up.Binary = range []string{cmp.Or(os.Getenv("PSTORAGE_TEST_NATIVE_PROGRAM"), binary), binary} {
+		up.Kill()
+		must(t, up.Again(ctx))
+		replaceOverNBD(t, up, second, first)
+		first, second = second, first
+	}
 	_, err = up.Stop()
 	must(t, err)
 }

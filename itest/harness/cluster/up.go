@@ -26,13 +26,13 @@ func StartUp(ctx context.Context, binary, dir string, args ...string) (*Up, erro
 		return nil, err
 	}
 	u := &Up{Dir: dir, Binary: binary, mds: mds}
-	u.args = append([]string{binary, "up", "--data", dir, "--nbd", "127.0.0.1:0", "--iscsi", "127.0.0.1:0", "--mds", mds, "--log-level", "info"}, args...)
+	u.args = append([]string{"up", "--data", dir, "--nbd", "127.0.0.1:0", "--iscsi", "127.0.0.1:0", "--mds", mds, "--log-level", "info"}, args...)
 	return u, u.Again(ctx)
 }
 
 // Again restarts it on the same folder.
 func (u *Up) Again(ctx context.Context) (err error) {
-	u.Process, err = Start(ctx, "up", u.Log(), nil, u.args...)
+	u.Process, err = Start(ctx, "up", u.Log(), nil, append([]string{u.Binary}, u.args...)...)
 	if at := slices.Index(u.args, "--metrics"); at >= 0 && u.Process != nil {
 		u.metrics = u.args[at+1]
 	}
