@@ -43,7 +43,8 @@
 // connection is gone. Tickle sends it an acknowledgement of nothing, which it answers. The kernel
 // of the new owner knows no such connection, and resets it. That cannot work for a client on
 // the old owner itself, whose source is the address too. The old owner aborts such connections when
-// it gives up the address for good or hears the new owner, but not while it may still resume.
+// it gives up the address for good or hears the new owner, but not while it may still resume. It
+// also tickles the guests behind its NAT, which the new owner cannot reach.
 //
 // A link can have a carrier and lead nowhere. So a host asks others in the subnet for their MAC
 // addresses all the time, as a bond's ARP monitor does: by ARP requests and neighbour

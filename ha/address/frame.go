@@ -8,6 +8,7 @@ import (
 
 // Numbers from the standards.
 const (
+	etherIPv4 = 0x0800
 	etherARP  = 0x0806
 	etherIPv6 = 0x86DD
 
@@ -131,6 +132,12 @@ func ipv4(from, to netip.Addr, protocol, hops byte, payload int) []byte {
 	header := binary.BigEndian.AppendUint16([]byte{0x45, 0}, uint16(ipv4Header+payload))
 	header = append(header, 0, 0, 0x40, 0, hops, protocol, 0, 0) // not to be fragmented
 	return append(append(header, from.AsSlice()...), to.AsSlice()...)
+}
+
+// completeIPv4 adds the header's checksum to a packet that bypasses the kernel's IP layer.
+func completeIPv4(packet []byte) []byte {
+	binary.BigEndian.PutUint16(packet[10:], checksum(packet[:ipv4Header]))
+	return packet
 }
 
 // tickle returns the packet that makes a client show its sequence numbers: an acknowledgement of

@@ -18,13 +18,25 @@ import (
 // ResetLocalClients aborts this host's own connections to an address that has left it. The kernel
 // gave them that address as their source too, so no packet can reach them any more, not even a
 // reset from the new owner. It does nothing while the host has the address. Failures are logged.
-func (n *Network) ResetLocalClients(ip netip.Addr) {
-	if err := n.resetLocalClients(ip, n.destroy); err != nil {
+func (n *Network) ResetLocalClients(ip netip.Addr) { n.abort(ip, isLocalClient) }
+
+// handOver ends all connections of an address that another host has announced. This host forwards
+// no packet that matches one of its sockets, so the servers' ends would block routed guests.
+func (n *Network) handOver(ip netip.Addr, index int) {
+	n.abort(ip, func(s *netlink.Socket) bool { return s.ID.DestinationPort != 0 })
+	n.resetNATGuests(ip, index)
+}
+
+func isLocalClient(s *netlink.Socket) bool { return s.ID.Destination.Equal(s.ID.Source) }
+
+func (n *Network) abort(ip netip.Addr, which func(*netlink.Socket) bool) {
+	if err := n.abortWith(n.destroy, ip, which); err != nil {
 		n.log.Warn("cannot reset this host's own connections to an address that has moved. Reconnect those clients", "address", ip, "error", err)
 	}
 }
 
-func (n *Network) resetLocalClients(ip netip.Addr, destroy func(*netlink.Socket) error) error {
+// abortWith aborts some of the sockets that have an address as their own, if the host lacks it.
+func (n *Network) abortWith(destroy func(*netlink.Socket) error, ip netip.Addr, which func(*netlink.Socket) bool) error {
 	addresses, err := n.addresses()
 	if err != nil || ip.IsLoopback() || slices.ContainsFunc(addresses, func(a netlink.Addr) bool { return a.IP.Equal(ip.AsSlice()) }) {
 		return err
@@ -32,14 +44,33 @@ func (n *Network) resetLocalClients(ip netip.Addr, destroy func(*netlink.Socket)
 	sockets, err := n.sockets(ip)
 	left := map[uint64]bool{}
 	for _, s := range sockets {
-		if s.INode == 0 || !s.ID.Destination.Equal(s.ID.Source) { // nobody waits on a socket without an inode
+		if !which(s) {
 			continue
 		}
-		if err := destroy(s); err != nil && !errors.Is(err, unix.ENOENT) {
+		if err := destroy(s); err != nil && !errors.Is(err, unix.ENOENT) && s.INode != 0 { // nobody waits on one without an inode
 			left[uint64(s.INode)] = true
 		}
 	}
 	return errors.Join(err, disconnect(left))
+}
+
+// Reroute makes this host's sockets notice that an address has arrived. For an IPv6 address without
+// duplicate detection, the kernel leaves them their cached routes to the old owner. Adding any route
+// below those invalidates them.
+func (n *Network) Reroute(ip netip.Addr) error {
+	if ip.Is4() {
+		return nil
+	}
+	addresses, err := n.addresses()
+	i := slices.IndexFunc(addresses, func(a netlink.Addr) bool { return a.IP.Equal(ip.AsSlice()) })
+	if i < 0 {
+		return err
+	}
+	r := &netlink.Route{LinkIndex: addresses[i].LinkIndex, Dst: single(0, ip).IPNet, Priority: firstPriority}
+	if err := n.handle.RouteReplace(r); err != nil {
+		return err
+	}
+	return n.handle.RouteDel(r)
 }
 
 // destroy aborts a connection. It needs a kernel with CONFIG_INET_DIAG_DESTROY.

@@ -2,6 +2,7 @@ package address
 
 import (
 	"errors"
+	"fmt"
 	"io"
 	"net"
 	"net/netip"
@@ -14,6 +15,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"pstorage/itest/harness/eventually"
+	"pstorage/itest/harness/hosts"
 )
 
 // takeAndAwait is take, and waits until the address is usable. For IPv6 that takes a moment.
@@ -62,16 +64,16 @@ func TestLocalClientsAreResetWhenTheAddressHasLeft(t *testing.T) {
 	for ip, port := range moved {
 		for name, reset := range map[string]func(h, next *node) error{
 			"by the kernel": func(h, _ *node) error {
-				return h.resetLocalClients(netip.MustParseAddr(ip), func(s *netlink.Socket) error {
+				return h.abortWith(func(s *netlink.Socket) error {
 					err := h.destroy(s)
 					if err != nil && !errors.Is(err, unix.EOPNOTSUPP) && !errors.Is(err, unix.ENOENT) {
 						h.t.Error(err)
 					}
 					return err
-				})
+				}, netip.MustParseAddr(ip), isLocalClient)
 			},
 			"without help from the kernel": func(h, _ *node) error {
-				return h.resetLocalClients(netip.MustParseAddr(ip), func(*netlink.Socket) error { return unix.EOPNOTSUPP })
+				return h.abortWith(func(*netlink.Socket) error { return unix.EOPNOTSUPP }, netip.MustParseAddr(ip), isLocalClient)
 			},
 			"when another host announces it": func(_, next *node) error { next.take(ip); return nil },
 		} {
@@ -115,6 +117,7 @@ func TestLocalClientsAreResetWhenTheAddressArrives(t *testing.T) {
 			t.Parallel()
 			all := newNodes(t, 2)
 			old, h := all[0], all[1]
+			h.awaitSettled()
 			held := old.take(ip)
 			waiting, _ := h.connect(old.listen(port))
 			before, err := old.Connections(netip.MustParseAddr(ip))
@@ -123,9 +126,44 @@ func TestLocalClientsAreResetWhenTheAddressArrives(t *testing.T) {
 			}
 			old.drop(held)
 			h.takeAndAwait(ip)
-			if err := h.Tickle(before); err != nil {
+			if err := errors.Join(h.Reroute(netip.MustParseAddr(ip)), h.Tickle(before)); err != nil {
 				t.Fatal(err)
 			}
+			wantEnded(t, waiting)
+		})
+	}
+}
+
+// awaitSettled waits for the end of duplicate address detection, which invalidates cached routes.
+func (h *node) awaitSettled() {
+	h.t.Helper()
+	eventually.Succeeds(h.t, limit, func() error {
+		if has := h.run("ip", "addr"); strings.Contains(has, "tentative") || !strings.Contains(has, "fe80") {
+			return errors.New(has)
+		}
+		return nil
+	})
+}
+
+func TestGuestsBehindNATAreResetWhenTheAddressHasLeft(t *testing.T) {
+	for ip, subnet := range map[string]string{"10.77.0.100": "10.99.0.%d/24", "fd77::100": "fd99::%d/64"} {
+		t.Run(ip, func(t *testing.T) {
+			t.Parallel()
+			all := newNodes(t, 3)
+			h, next, guest := all[0], all[1], all[2]
+			private, err := h.net.Switch("nat")
+			hosts.Require(t, err)
+			gateway := netip.MustParsePrefix(fmt.Sprintf(subnet, 1))
+			hosts.Require(t, errors.Join(private.Plug(h.Host, "virbr0", gateway.String()), private.Plug(guest.Host, "eth1", fmt.Sprintf(subnet, 2))))
+			guest.run("ip", "link", "del", "eth0")
+			guest.run("ip", "route", "add", "default", "via", gateway.Addr().String())
+			h.run("sh", "-c", "echo 1 >/proc/sys/net/ipv4/ip_forward; echo 1 >/proc/sys/net/ipv6/conf/all/forwarding")
+			h.run("nft", "add table inet t; add chain inet t c { type nat hook postrouting priority 100; }; add rule inet t c iif virbr0 masquerade")
+			h.awaitSettled()
+			held := h.takeAndAwait(ip)
+			waiting, _ := guest.connect(h.listen(moved[ip]))
+			h.drop(held)
+			next.take(ip)
 			wantEnded(t, waiting)
 		})
 	}

@@ -36,19 +36,20 @@ type Network struct {
 	monitor    *monitor
 	routers    *routers
 	routes     *netlink.Handle // for readGateways, which would block handle
+	tracked    *netlink.Handle // nil: the kernel has no netfilter
 	diag       *requester
 	bridges    *requester
 	running    sync.WaitGroup
 
 	mu     sync.Mutex
 	held   map[netip.Addr]*Held
-	left   map[netip.Addr]bool // were held, and no other host has claimed them since
+	left   map[netip.Addr]int // were held on this interface, and no other host has claimed them since
 	probes map[*addressProbe]struct{}
 }
 
 // Open prepares to give addresses to this host. It needs the capabilities NET_ADMIN and NET_RAW.
 func Open(log *slog.Logger) (_ *Network, err error) {
-	n := &Network{log: log, routers: newRouters(), held: map[netip.Addr]*Held{}, left: map[netip.Addr]bool{},
+	n := &Network{log: log, routers: newRouters(), held: map[netip.Addr]*Held{}, left: map[netip.Addr]int{},
 		probes: map[*addressProbe]struct{}{}}
 	n.monitor = newMonitor(n, log)
 	defer func() {
@@ -64,6 +65,9 @@ func Open(log *slog.Logger) (_ *Network, err error) {
 	}
 	if err = errors.Join(n.handle.SetSocketTimeout(netlinkTimeout), n.routes.SetSocketTimeout(netlinkTimeout)); err != nil {
 		return nil, fmt.Errorf("netlink: %w", err)
+	}
+	if n.tracked, err = netlink.NewHandle(unix.NETLINK_NETFILTER); err == nil {
+		_ = n.tracked.SetSocketTimeout(netlinkTimeout) // the duration is valid
 	}
 	if n.diag, err = newRequester(unix.NETLINK_INET_DIAG); err != nil {
 		return nil, fmt.Errorf("netlink: %w", err)
@@ -112,7 +116,7 @@ func (n *Network) Close() error {
 	n.running.Wait()
 	n.diag.close()
 	n.bridges.close()
-	for _, handle := range []*netlink.Handle{n.handle, n.routes} {
+	for _, handle := range []*netlink.Handle{n.handle, n.routes, n.tracked} {
 		if handle != nil {
 			handle.Close()
 		}
@@ -152,9 +156,9 @@ func (n *Network) receive(c claim) {
 	for p := range n.probes {
 		p.receive(c)
 	}
-	if n.left[c.ip] { // a host that is cut off from the leader learns of the failover only this way
+	if index, ok := n.left[c.ip]; ok { // a host that is cut off from the leader learns of the failover only this way
 		delete(n.left, c.ip)
-		n.running.Go(func() { n.ResetLocalClients(c.ip) })
+		n.running.Go(func() { n.handOver(c.ip, index) })
 	}
 	n.mu.Unlock()
 	if h == nil {
@@ -189,7 +193,7 @@ func (n *Network) Hold(p Place, on Link, left func() time.Duration) (*Held, erro
 		n.mu.Lock()
 		defer n.mu.Unlock()
 		delete(n.held, p.IP)
-		n.left[p.IP] = true
+		n.left[p.IP] = h.cfg.Index
 	}
 	n.mu.Lock()
 	if n.held[p.IP] != nil {

@@ -118,7 +118,7 @@ func (p *addressPart) add(ctx context.Context) error {
 		return err
 	}
 	p.use(true)
-	if begun && len(p.clients) > 0 {
+	if begun {
 		go p.reset()
 	}
 	return nil
@@ -219,7 +219,8 @@ func (p *addressPart) reset() {
 		if p.shared.host.Left() <= 0 {
 			return
 		}
-		if err := p.shared.host.Network.Tickle(p.clients); err != nil {
+		network := p.shared.host.Network
+		if err := errors.Join(network.Reroute(p.shared.place.IP), network.Tickle(p.clients)); err != nil {
 			p.shared.host.Logger.Info("cannot reset all client connections", "address", p.shared.place.IP, "error", err)
 		}
 	}
