@@ -88,7 +88,7 @@ func (n *Network) tickle(c Connection) error {
 	} else {
 		out, to = n.raw6, &unix.SockaddrInet6{Addr: remote.As16()}
 	}
-	return sendTo(out, tickle(c), to)
+	return errors.Join(sendTo(out, tickle(c), to), sendTo(out, natTickle(c), to))
 }
 
 // Silence makes the end of a connection inaudible: when it is closed, the client is told nothing.

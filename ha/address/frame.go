@@ -25,6 +25,9 @@ const (
 	flagSolicited          = 0x40
 	flagOverride           = 0x20
 
+	flagSYN = 0x02
+	flagACK = 0x10
+
 	ethernetHeader = 14
 	ipv4Header     = 20
 	ipv6Header     = 40
@@ -142,10 +145,16 @@ func completeIPv4(packet []byte) []byte {
 
 // tickle returns the packet that makes a client show its sequence numbers: an acknowledgement of
 // nothing.
-func tickle(c Connection) []byte {
+func tickle(c Connection) []byte { return emptySegment(c, flagACK) }
+
+// natTickle is a tickle for a client behind Linux's connection tracking, which does not translate an
+// acknowledgement outside the window. It lets a SYN-ACK pass, and the client answers (RFC 5961, 4.2).
+func natTickle(c Connection) []byte { return emptySegment(c, flagSYN|flagACK) }
+
+func emptySegment(c Connection, flags byte) []byte {
 	segment := binary.BigEndian.AppendUint16(nil, c.Local.Port())
 	segment = binary.BigEndian.AppendUint16(segment, c.Remote.Port())
-	segment = append(segment, 0, 0, 0, 0, 0, 0, 0, 0, tcpHeader/4<<4, 0x10) // sequence number 0, acknowledges 0; only the flag ACK
+	segment = append(segment, 0, 0, 0, 0, 0, 0, 0, 0, tcpHeader/4<<4, flags) // sequence number 0, acknowledges 0
 	segment = binary.BigEndian.AppendUint16(segment, tickleSpace)
 	segment = append(segment, 0, 0, 0, 0)
 	from, to := c.Local.Addr(), c.Remote.Addr()

@@ -145,7 +145,7 @@ func (h *node) awaitSettled() {
 	})
 }
 
-func TestGuestsBehindNATAreResetWhenTheAddressHasLeft(t *testing.T) {
+func TestGuestsBehindNATAreResetWhenTheAddressMoves(t *testing.T) {
 	for ip, subnet := range map[string]string{"10.77.0.100": "10.99.0.%d/24", "fd77::100": "fd99::%d/64"} {
 		t.Run(ip, func(t *testing.T) {
 			t.Parallel()
@@ -163,7 +163,15 @@ func TestGuestsBehindNATAreResetWhenTheAddressHasLeft(t *testing.T) {
 			held := h.takeAndAwait(ip)
 			waiting, _ := guest.connect(h.listen(moved[ip]))
 			h.drop(held)
-			next.take(ip)
+			held = next.takeAndAwait(ip)
+			wantEnded(t, waiting)
+
+			waiting, _ = guest.connect(next.listen(moved[ip]))
+			before, err := next.Connections(netip.MustParseAddr(ip))
+			hosts.Require(t, err)
+			next.drop(held)
+			h.takeAndAwait(ip)
+			hosts.Require(t, errors.Join(h.Reroute(netip.MustParseAddr(ip)), h.Tickle(before)))
 			wantEnded(t, waiting)
 		})
 	}
