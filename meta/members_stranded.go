@@ -20,6 +20,8 @@ const (
 	complaintLifetime = 5 * time.Second
 	// strandedMemory is how long a server remembers that hosts could not reach it.
 	strandedMemory = 10 * time.Minute
+	// strandedCalm is the time without complaints that proves a handover to serve all hosts.
+	strandedCalm = 3 * complaintLifetime
 	// strandedRetry is the pause after a failed handover. Each attempt blocks changes.
 	strandedRetry = 10 * time.Second
 	// maxStranded bounds the hosts that a follower remembers.
@@ -30,6 +32,7 @@ const (
 //
 // A server that has given up leadership for some hosts asks for it again only on behalf of more
 // hosts. If no server is reachable from everywhere, leadership thus settles instead of alternating.
+// Complaints that follow a calm period are about a new fault, to which this does not apply.
 type strandedHosts struct {
 	mu     sync.Mutex
 	leader string // its client address
@@ -37,6 +40,7 @@ type strandedHosts struct {
 
 	yieldedTo int // the number of hosts for which this server last handed over
 	yieldedAt time.Time
+	calmSince time.Time // the last complaint or handover
 }
 
 // complaint is an uninterrupted series of complaints by one host.
@@ -46,6 +50,10 @@ type complaint struct{ first, last time.Time }
 func (s *strandedHosts) note(host, leader string) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
+	if time.Since(s.calmSince) > strandedCalm {
+		s.yieldedTo = 0
+	}
+	s.calmSince = time.Now()
 	if leader != s.leader {
 		s.leader, s.hosts = leader, map[string]complaint{}
 	}
@@ -80,7 +88,7 @@ func (s *strandedHosts) count(leader string) int {
 func (s *strandedHosts) yield(hosts int) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.yieldedTo, s.yieldedAt = hosts, time.Now()
+	s.yieldedTo, s.yieldedAt, s.calmSince = hosts, time.Now(), time.Now()
 }
 
 // strandedHandover passes leadership to the voter that the most stranded hosts reach.

@@ -52,3 +52,21 @@ func TestALeaderResignsIfMostVotersReportAfterAFailedHandover(t *testing.T) {
 		}
 	}
 }
+
+// In a mesh, one cable after the other may fail, each of which strands one host.
+func TestAServerTakesLeadershipBackOnlyForANewFault(t *testing.T) {
+	for calm, want := range map[time.Duration]int{complaintLifetime: 0, strandedCalm + time.Second: 1} {
+		synctest.Test(t, func(t *testing.T) {
+			var s strandedHosts
+			s.yield(1)
+			time.Sleep(calm)
+			for range 60 {
+				s.note("host", "leader")
+				time.Sleep(time.Second)
+			}
+			if got := s.count("leader"); got != want {
+				t.Errorf("with complaints from %v after its handover, it asks for %d hosts, want %d", calm, got, want)
+			}
+		})
+	}
+}
