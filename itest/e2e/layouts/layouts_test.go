@@ -58,6 +58,11 @@ func (s *site) events() []event {
 		all = append(all, s.directCable("owner and leader to other", 0, 0), s.directCable("leader to owner", 0, 1),
 			s.directCable("leader to other", 0, 2), s.directCable("owner to other", 1, 1), s.directCable("other to other", 1, 0))
 	}
+	if s.layout.Name == hosts.IPv6.Name {
+		all = append(all, event{name: "expiry of a temporary address", requests: 200, begin: func(m *machine) (func() error, error) {
+			return func() error { return nil }, m.ExpireTemporary()
+		}})
+	}
 	return append(all,
 		event{name: "drain", moves: true, begin: func(m *machine) (func() error, error) {
 			_, err := m.run(s.ctx, "shaman", "drain")

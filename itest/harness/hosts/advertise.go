@@ -40,6 +40,9 @@ func (h *Host) autoconfigure(usable bool) error {
 	})
 }
 
+// ExpireTemporary removes the host's temporary IPv6 addresses, as the kernel does after some days.
+func (h *Host) ExpireTemporary() error { return h.ip("-6 addr flush dev eth0 temporary") }
+
 // advertise sends one router advertisement (RFC 4861, 4.2 and 4.6.2) to the first switch. Its
 // lifetimes exceed those of tests.
 func advertise(prefix netip.Prefix) error {
