@@ -64,8 +64,8 @@ func AskNetworks(ctx context.Context, env *cmdutil.Env, wait time.Duration) (adm
 	return Networks(env.Layout(), here.Texts)
 }
 
-// KeepAddresses is Networks for a daemon that starts. It waits briefly for the host's addresses, and
-// for the daemon's own one unless that is empty. Then it stores the host's choices.
+// KeepAddresses is Networks for a daemon that starts. It waits briefly for the host's addresses,
+// and for the daemon's own one unless that is empty. Then it stores the host's choices.
 func KeepAddresses(ctx context.Context, l discovery.Layout, t networks.Texts, own string, log *slog.Logger) (admin.Networks, error) {
 	ctx, cancel := context.WithTimeout(ctx, addressTimeout)
 	defer cancel()

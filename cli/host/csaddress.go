@@ -133,7 +133,8 @@ func SettleCS(ctx context.Context, env *cmdutil.Env, dir, given string, mds []st
 	return r.now(env, here, mds)
 }
 
-// MoveCS stores the address that a chunk server was started with. A new one becomes the host's choice.
+// MoveCS stores the address that a chunk server was started with. A new one becomes the host's
+// choice.
 func MoveCS(env *cmdutil.Env, dir, address string) error {
 	before, _ := loadAddress(dir) // a damaged file is replaced
 	if err := (SavedAddress{Address: address}).Save(dir); err != nil || before.Address == address {
@@ -142,8 +143,8 @@ func MoveCS(env *cmdutil.Env, dir, address string) error {
 	return SelectAddress(layoutOf(env, dir, "cs"), address)
 }
 
-// AddressNow returns the address that a chunk server had. If the host has lost that, or it is not in
-// the back network any more, it returns this host's own address.
+// AddressNow returns the address that a chunk server had. If the host has lost that, or it is not
+// in the back network any more, it returns this host's own address.
 func AddressNow(ctx context.Context, env *cmdutil.Env, dir string, mds []string) (string, error) {
 	here, err := env.Admin().Networks(ctx, 0)
 	if err == nil {

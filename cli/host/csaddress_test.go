@@ -104,8 +104,9 @@ func TestHostsWithoutANameAreNotOneHost(t *testing.T) {
 // If the metadata servers are on other machines, these have to reach the chunk server too.
 func TestAChunkServerListensWhereItReachesTheMetadataServersFrom(t *testing.T) {
 	var secure, insecure cmdutil.Env
+	var here admin.Networks
 	insecure.Insecure = true
-	if at, err := addressTowards(&secure, admin.Networks{}, []string{"127.0.0.1:2510", "[::1]:2510"}); at != "" || err != nil {
+	if at, err := addressTowards(&secure, here, []string{"127.0.0.1:2510", "[::1]:2510"}); at != "" || err != nil {
 		t.Errorf("beside them: %q, %v", at, err)
 	}
 	all, err := net.InterfaceAddrs()
@@ -118,15 +119,15 @@ func TestAChunkServerListensWhereItReachesTheMetadataServersFrom(t *testing.T) {
 	}
 	own := all[i].(*net.IPNet).IP.String()
 	mds := []string{"127.0.0.1:2510", net.JoinHostPort(own, "2510")}
-	if at, err := addressTowards(&insecure, admin.Networks{}, mds); at != net.JoinHostPort(own, "0") || err != nil {
+	if at, err := addressTowards(&insecure, here, mds); at != net.JoinHostPort(own, "0") || err != nil {
 		t.Errorf("towards %s: %q, %v", own, at, err)
 	}
-	if at, err := addressTowards(&secure, admin.Networks{}, mds); cmdutil.ExitCode(err) != cmdutil.ExitUsage || !strings.Contains(err.Error(), "--insecure-network") {
+	if at, err := addressTowards(&secure, here, mds); cmdutil.ExitCode(err) != cmdutil.ExitUsage || !strings.Contains(err.Error(), "--insecure-network") {
 		t.Errorf("towards %s without --insecure-network: %q, %v", own, at, err)
 	}
 	const refusal = "this machine has not joined"
 	secure.Closed = func() (bool, error) { return false, errors.New(refusal) }
-	if at, err := addressTowards(&secure, admin.Networks{}, mds); err == nil || err.Error() != refusal {
+	if at, err := addressTowards(&secure, here, mds); err == nil || err.Error() != refusal {
 		t.Errorf("towards a cluster that refuses the machine: %q, %v", at, err)
 	}
 }

@@ -73,8 +73,8 @@ func (l Layout) BootstrapList() string { return filepath.Join(l.Etc, "bs.list") 
 // networks).
 func (l Layout) Networks() string { return filepath.Join(l.Lib, "networks.json") }
 
-// Addresses is the file with the addresses that this host has chosen (package networks). It is empty
-// for a cluster without a name.
+// Addresses is the file with the addresses that this host has chosen (package networks). It is
+// empty for a cluster without a name.
 func (l Layout) Addresses() string {
 	if l.Cluster == "" {
 		return ""

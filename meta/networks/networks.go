@@ -9,8 +9,8 @@
 //
 // Invariants:
 //   - A daemon listens at the host's own address in the network that the setting names, or at none.
-//     If the host has no address there, or it is unclear which one to take, the choice fails and says
-//     what the host has. Nothing falls back to another network.
+//     If the host has no address there, or it is unclear which one to take, the choice fails and
+//     says what the host has. Nothing falls back to another network.
 //   - Only a Chooser chooses, and a choice that it has kept stands while the host has the address.
 //   - A floating, temporary or tentative address is never chosen.
 //

@@ -77,8 +77,8 @@ func (s session) Read(data []byte, offset int64) error {
 	return s.classify(err)
 }
 
-// classify marks the failures after which an initiator tries again: a lost connection, BUSY, and with
-// multipath the sense codes of a port that is on standby or in transition.
+// classify marks the failures after which an initiator tries again: a lost connection, BUSY, and
+// with multipath the sense codes of a port that is on standby or in transition.
 func (s session) classify(err error) error {
 	if err == nil {
 		return nil
@@ -90,7 +90,8 @@ func (s session) classify(err error) error {
 	return err
 }
 
-// localNBD returns a function that opens a volume at a host's own front end, as its hypervisor does.
+// localNBD returns a function that opens a volume at a host's own front end, as its hypervisor
+// does.
 func localNBD(h *hosts.Host, volume string) func() (disk, error) {
 	return func() (disk, error) {
 		var e export

@@ -6,8 +6,8 @@
 // Invariant: the package does not touch the machine's own network, and leaves nothing behind. The
 // namespaces have no names: each exists as long as this process has it open, or a process runs in
 // it. In the plain layout, host i has the address 10.77.0.(i+1) and is joined by a veth pair to a
-// bridge in a namespace of its own, where nftables drops frames and tbf slows them down. Every cable
-// of the other layouts passes through that namespace too.
+// bridge in a namespace of its own, where nftables drops frames and tbf slows them down. Every
+// cable of the other layouts passes through that namespace too.
 //
 // No goroutine outlives a call. There are no locks: only one goroutine at a time may use a Net.
 package hosts
