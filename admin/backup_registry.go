@@ -88,6 +88,8 @@ type Registration struct {
 	AppendOnly bool
 	// NoObjectLock states that the bucket is not meant to lock objects, which ends that warning.
 	NoObjectLock bool
+	// SessionExpires is the Unix time at which the S3 session token ends; 0: unknown.
+	SessionExpires int64
 
 	revision uint64
 }
@@ -114,7 +116,8 @@ func newRegistration(access *metapb.BackupAccess) *Registration {
 	return &Registration{AppendOnly: r.GetAppendOnly(), NoObjectLock: r.GetNoObjectLock(), revision: r.GetRevision(), RepositoryOptions: RepositoryOptions{
 		Name: r.GetName(), ID: r.GetId(), Password: secrets.GetPassword(),
 		Location: objects.Location{URL: r.GetLocation(), Endpoint: r.GetEndpoint(), Region: r.GetRegion(), CA: r.GetCa(), Addressing: r.GetAddressing(),
-			AccessKey: secrets.GetAccessKey(), SecretKey: secrets.GetSecretKey(), SessionToken: secrets.GetSessionToken()}}}
+			AccessKey: secrets.GetAccessKey(), SecretKey: secrets.GetSecretKey(), SessionToken: secrets.GetSessionToken()}},
+		SessionExpires: secrets.GetSessionExpiresUnix()}
 }
 
 func (r Registration) access() *metapb.BackupAccess {
@@ -122,7 +125,8 @@ func (r Registration) access() *metapb.BackupAccess {
 	return &metapb.BackupAccess{
 		Repository: &metapb.BackupRepository{Name: r.Name, Id: r.ID, Location: l.URL, Endpoint: l.Endpoint, Region: l.Region, Ca: l.CA,
 			Addressing: l.Addressing, AppendOnly: r.AppendOnly, NoObjectLock: r.NoObjectLock, Revision: r.revision},
-		Secrets: &metapb.BackupSecrets{Password: r.Password, AccessKey: l.AccessKey, SecretKey: l.SecretKey, SessionToken: l.SessionToken}}
+		Secrets: &metapb.BackupSecrets{Password: r.Password, AccessKey: l.AccessKey, SecretKey: l.SecretKey, SessionToken: l.SessionToken,
+			SessionExpiresUnix: r.SessionExpires}}
 }
 
 // OpenRegistered opens a registered repository. The empty name stands for the only one.

@@ -12,6 +12,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"pstorage/internal/expiry"
 	"pstorage/internal/smallfile"
 )
 
@@ -70,21 +71,23 @@ func (o *ownCertificate) assess() {
 		warn("cannot be loaded: %s", o.problem)
 		return
 	}
-	leaf, notice := o.current.Load().Leaf, expiryNotice
-	if o.renewed {
-		notice = min(notice, leaf.NotAfter.Sub(leaf.NotBefore)/4)
+	pair, now := o.current.Load(), time.Now()
+	leaf := pair.Leaf
+	switch {
+	case now.Before(leaf.NotBefore):
+		warn("is not valid before %s", leaf.NotBefore.UTC().Format("2006-01-02 15:04 MST"))
+		return
+	case expiry.Due(leaf.NotBefore, leaf.NotAfter, now, expiryNotice), !o.renewed && leaf.NotAfter.Sub(now) < expiryNotice:
+		warn("%s", expiry.Describe(leaf.NotAfter, now))
+		return
 	}
-	const layout = "2006-01-02 15:04 MST"
-	switch left := time.Until(leaf.NotAfter); {
-	case left < 0:
-		warn("expired on %s", leaf.NotAfter.UTC().Format(layout))
-	case time.Now().Before(leaf.NotBefore):
-		warn("is not valid before %s", leaf.NotBefore.UTC().Format(layout))
-	case left < notice:
-		warn("expires on %s", leaf.NotAfter.UTC().Format(layout))
-	default:
-		o.warning.Store(nil)
+	for _, der := range pair.Certificate[1:] {
+		if c, err := x509.ParseCertificate(der); err == nil && expiry.Due(c.NotBefore, c.NotAfter, now, expiryNotice) {
+			warn("has an intermediate certificate that %s", expiry.Describe(c.NotAfter, now))
+			return
+		}
 	}
+	o.warning.Store(nil)
 }
 
 // CertificateProblem says what is wrong with the administrator's certificate, in words that follow

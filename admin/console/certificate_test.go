@@ -81,7 +81,10 @@ func TestOnlyAUsablePairReplacesTheCertificate(t *testing.T) {
 
 func TestACertificateThatWillNotWorkIsAProblem(t *testing.T) {
 	now := time.Now()
+	oldChain := issue(t, now)
+	oldChain.chain += issue(t, now.Add(-2*trust.WebsiteTime)).chain
 	for want, c := range map[string]issued{
+		"intermediate":     oldChain,
 		"":                 issue(t, now),
 		"expires on":       issue(t, now.Add(expiryNotice/2-trust.WebsiteTime)),
 		"expired on":       issue(t, now.Add(-2*trust.WebsiteTime)),

@@ -169,6 +169,10 @@ func (nodes certificateTable) limit() int {
 	return maxCertified
 }
 
+func isForgettable(n *fsmpb.CertifiedNode, now int64) bool {
+	return n.Revoked != 0 && n.Revoked < now-int64(RevokedFor/time.Second)
+}
+
 // makeRoom forgets nodes that were revoked so long ago that all their certificates have expired, if
 // there are too many.
 func (nodes certificateTable) makeRoom(now int64) bool {
@@ -177,7 +181,7 @@ func (nodes certificateTable) makeRoom(now int64) bool {
 	}
 	room := false
 	for _, n := range nodes.list() {
-		if n.Revoked != 0 && n.Revoked < now-int64(RevokedFor/time.Second) {
+		if isForgettable(n, now) {
 			nodes.tx.delete(nodes.tx.certified, n.Id)
 			room = true
 		}

@@ -8,10 +8,12 @@ import (
 	"sync"
 	"time"
 
+	"pstorage/internal/expiry"
 	"pstorage/meta/config"
 	"pstorage/meta/fsm"
 	"pstorage/meta/fsm/fsmpb"
 	"pstorage/meta/internal/review"
+	"pstorage/meta/monitoring/budget"
 	"pstorage/meta/monitoring/health"
 )
 
@@ -69,8 +71,8 @@ func (l *Leader) quotas(v *fsm.View, add func(health.Condition)) {
 	})
 }
 
-// quota returns the condition of a directory whose quota is used up, or has refused a request
-// recently.
+// quota returns the condition of a directory whose quota is nearly or fully used up, or has
+// refused a request recently.
 func (l *Leader) quota(path string, q *fsmpb.Quota) (_ health.Condition, reached bool) {
 	c := health.Condition{Code: "quota-reached", Severity: health.Warning, Kind: health.Folder,
 		Object: path, Advice: "raise the quota (pstorage quota), or delete volumes in the directory"}
@@ -82,6 +84,8 @@ func (l *Leader) quota(path string, q *fsmpb.Quota) (_ health.Condition, reached
 		c.What = "{has|have} reached the quota, so volumes cannot be created or grown there"
 	case l.quotaRefusals.lately(path, q.Limit-q.Used):
 		c.What = "the quota recently prevented a volume from being created or grown"
+	case expiry.Near(q.Used, q.Limit):
+		c.Code, c.What = budget.NearCode, "{has|have} less than 10% of the quota left"
 	}
 	return c, c.What != ""
 }

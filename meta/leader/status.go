@@ -12,6 +12,7 @@ import (
 	"pstorage/meta/internal/review"
 	"pstorage/meta/internal/status"
 	"pstorage/meta/metapb"
+	"pstorage/meta/monitoring/budget"
 	"pstorage/meta/monitoring/events"
 	"pstorage/meta/monitoring/health"
 )
@@ -53,7 +54,7 @@ func (l *Leader) sources() []health.Source {
 	return []health.Source{m.UnreachableServers, m.RecoveredMetadata, review.Conditions, review.UnknownServers(l.sessions),
 		m.StoppedRecovery, m.DiskFaults, m.ChunkServers, l.copies, m.MetadataServers, m.Volumes, l.licenseConditions, m.LowSpace,
 		m.PausedWork, l.history.Conditions, m.RebuildSpace, l.fullServers, l.awaitedBlocks, l.outsideNetworks, l.disks.Conditions, l.writeCaches.conditions,
-		refusedClients}
+		refusedClients, budget.Tokens, new(budget.Limits).Conditions}
 }
 
 // Watch adds a source to the cluster's health.

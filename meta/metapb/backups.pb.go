@@ -300,13 +300,14 @@ func (x *RepositoryVerification) GetLockedUntilUnix() int64 {
 }
 
 type BackupSecrets struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Password      []byte                 `protobuf:"bytes,1,opt,name=password,proto3" json:"password,omitempty"`
-	AccessKey     string                 `protobuf:"bytes,2,opt,name=access_key,json=accessKey,proto3" json:"access_key,omitempty"`
-	SecretKey     string                 `protobuf:"bytes,3,opt,name=secret_key,json=secretKey,proto3" json:"secret_key,omitempty"`
-	SessionToken  string                 `protobuf:"bytes,4,opt,name=session_token,json=sessionToken,proto3" json:"session_token,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	state              protoimpl.MessageState `protogen:"open.v1"`
+	Password           []byte                 `protobuf:"bytes,1,opt,name=password,proto3" json:"password,omitempty"`
+	AccessKey          string                 `protobuf:"bytes,2,opt,name=access_key,json=accessKey,proto3" json:"access_key,omitempty"`
+	SecretKey          string                 `protobuf:"bytes,3,opt,name=secret_key,json=secretKey,proto3" json:"secret_key,omitempty"`
+	SessionToken       string                 `protobuf:"bytes,4,opt,name=session_token,json=sessionToken,proto3" json:"session_token,omitempty"`
+	SessionExpiresUnix int64                  `protobuf:"varint,880,opt,name=session_expires_unix,json=sessionExpiresUnix,proto3" json:"session_expires_unix,omitempty"`
+	unknownFields      protoimpl.UnknownFields
+	sizeCache          protoimpl.SizeCache
 }
 
 func (x *BackupSecrets) Reset() {
@@ -365,6 +366,13 @@ func (x *BackupSecrets) GetSessionToken() string {
 		return x.SessionToken
 	}
 	return ""
+}
+
+func (x *BackupSecrets) GetSessionExpiresUnix() int64 {
+	if x != nil {
+		return x.SessionExpiresUnix
+	}
+	return 0
 }
 
 type BackupAccess struct {
@@ -2218,14 +2226,15 @@ const file_meta_metapb_backups_proto_rawDesc = "" +
 	"\tdata_done\x18\x03 \x01(\x01R\bdataDone\x12\x18\n" +
 	"\adamaged\x18\x04 \x01(\rR\adamaged\x12\x18\n" +
 	"\aproblem\x18\x05 \x01(\tR\aproblem\x12*\n" +
-	"\x11locked_until_unix\x18\x06 \x01(\x03R\x0flockedUntilUnix\"\x8e\x01\n" +
+	"\x11locked_until_unix\x18\x06 \x01(\x03R\x0flockedUntilUnix\"\xc1\x01\n" +
 	"\rBackupSecrets\x12\x1a\n" +
 	"\bpassword\x18\x01 \x01(\fR\bpassword\x12\x1d\n" +
 	"\n" +
 	"access_key\x18\x02 \x01(\tR\taccessKey\x12\x1d\n" +
 	"\n" +
 	"secret_key\x18\x03 \x01(\tR\tsecretKey\x12#\n" +
-	"\rsession_token\x18\x04 \x01(\tR\fsessionToken\"\x8d\x01\n" +
+	"\rsession_token\x18\x04 \x01(\tR\fsessionToken\x121\n" +
+	"\x14session_expires_unix\x18\xf0\x06 \x01(\x03R\x12sessionExpiresUnix\"\x8d\x01\n" +
 	"\fBackupAccess\x12B\n" +
 	"\n" +
 	"repository\x18\x01 \x01(\v2\".pstorage.meta.v1.BackupRepositoryR\n" +

@@ -10,6 +10,7 @@ import (
 	"slices"
 	"time"
 
+	"pstorage/internal/expiry"
 	"pstorage/internal/smallfile"
 )
 
@@ -122,8 +123,7 @@ func CertificateProblem(dir string, anonymous bool, now time.Time) (what string,
 	var first *x509.Certificate // the first to expire, among those that are due
 	var file string
 	consider := func(c *x509.Certificate, name string) {
-		due := now.After(c.NotAfter) || c.NotAfter.Sub(now) < min(expiryWarning, c.NotAfter.Sub(c.NotBefore)/4)
-		if due && (first == nil || c.NotAfter.Before(first.NotAfter)) {
+		if expiry.Due(c.NotBefore, c.NotAfter, now, expiryWarning) && (first == nil || c.NotAfter.Before(first.NotAfter)) {
 			first, file = c, name
 		}
 	}

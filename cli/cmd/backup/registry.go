@@ -4,7 +4,9 @@ import (
 	"cmp"
 	"context"
 	"fmt"
+	"os"
 	"slices"
+	"time"
 
 	"github.com/spf13/cobra"
 
@@ -71,7 +73,7 @@ cluster, which is when you need the backups.`,
 				return err
 			}
 			o.Name = args[0]
-			r, err := env.Admin().Register(ctx, admin.Registration{RepositoryOptions: o, AppendOnly: appendOnly})
+			r, err := env.Admin().Register(ctx, admin.Registration{RepositoryOptions: o, AppendOnly: appendOnly, SessionExpires: sessionEnd(o.Location)})
 			return env.Result(r, err, "registered %s as %s\nKeep a copy of the password outside the cluster. "+
 				"If the cluster is lost, no backup can be restored without it.", r.Location, r.Name)
 		}),
@@ -150,7 +152,20 @@ func (f *repoChanges) apply(ctx context.Context, c *admin.Client, name string, c
 	if err := f.changeLocation(&r.Location, changed); err != nil {
 		return none, err
 	}
+	if f.credentials {
+		r.SessionExpires = sessionEnd(r.Location)
+	}
 	return c.Register(ctx, *r)
+}
+
+// sessionEnd returns the Unix time at which a session token from the environment ends, or 0. The
+// token itself does not tell, but "aws configure export-credentials" exports the time with it.
+func sessionEnd(l objects.Location) int64 {
+	end, err := time.Parse(time.RFC3339, os.Getenv("AWS_CREDENTIAL_EXPIRATION"))
+	if err != nil || l.SessionToken == "" || l.SessionToken != os.Getenv("AWS_SESSION_TOKEN") {
+		return 0
+	}
+	return end.Unix()
 }
 
 // changeLocation takes only the credentials from the environment, and only on request.

@@ -271,6 +271,7 @@ var Kinds = []Kind{
 	{Code: "disk-key-mismatch", System: Trust, Severity: Warning, Object: health.Host, Ended: "the disk key opens all disks again"},
 	{Code: "disk-key-unusable", System: Trust, Severity: Warning, Object: health.Host, Settles: time.Minute, Ended: "the disk key is available again"},
 	{Code: "node-duplicate", System: Trust, Severity: Warning, Object: health.Host, Ended: "the duplicate is no longer running"},
+	{Code: "credential-expires", System: Trust, Severity: Warning, Ended: "the credential was replaced or revoked"},
 	{Code: "authority-expires", System: Trust, Severity: Warning, Ended: "the certificate authority was replaced"},
 	{Code: "authority-change", System: Trust, Severity: Info, Ended: "the CA rotation is complete"},
 
@@ -283,6 +284,9 @@ var Kinds = []Kind{
 
 	{Code: "setting-changed", System: Settings},
 	{Code: "license-changed", System: Settings, Hourly: many},
+	{Code: "limit-near", System: Settings, Severity: Warning, Settles: time.Minute, HiddenBy: []string{"quota-reached"}, Ended: "less than 90% is in use"},
+	{Code: "service-down", System: Settings, Severity: Warning, Object: health.Service, Settles: time.Minute,
+		Ended: "{is|are} running again, or no longer configured"},
 	{Code: "license-limit", System: Settings, Severity: Warning, Ended: "the license no longer limits the cluster"},
 	{Code: "delivery-failing", System: Settings, Severity: Warning, Settles: time.Minute, Ended: "events are being delivered again"},
 	{Code: "delivery-rejected", System: Settings, Severity: Warning, Ended: "the rejected events are no longer reported"},

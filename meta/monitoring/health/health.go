@@ -66,6 +66,11 @@ const (
 	Target         = "target"
 	Resource       = "resource"
 
+	Service   = "service"
+	Limit     = "limit"
+	APIToken  = "API token"
+	JoinToken = "join token"
+
 	BackupRepository = "backup repository"
 	BackupSchedule   = "backup schedule"
 )

@@ -57,6 +57,7 @@ type Service struct {
 	manual    manualFailures
 	tasks     taskFailures
 	unresumed unresumed
+	ends      endDates
 }
 
 // New returns the service, and registers its kinds of jobs.

@@ -18,7 +18,9 @@ func (s *Service) Conditions(v *fsm.View, add func(health.Condition)) {
 		c.Severity = health.Warning
 		add(c)
 	}
-	for _, r := range v.BackupRepositories() {
+	repositories := v.BackupRepositories()
+	s.credentialConditions(repositories, add)
+	for _, r := range repositories {
 		if !r.AppendOnly && r.Pruning.GetError() != "" {
 			warn(health.Condition{Code: "backup-prune-failed", Kind: health.BackupRepository, Object: r.Name,
 				What:   "{was|were} not pruned: " + r.Pruning.Error,
