@@ -62,6 +62,8 @@ type Daemon struct {
 	open       openVolumes
 	nbd        protocolServer
 	localNBD   protocolServer // the same server, at the local socket
+	sockets    LocalSockets
+	configured []string // Config.NBD
 	iscsi      protocolServer
 	registered *registeredServer // nil: no registered targets
 	busy       func() bool
@@ -82,7 +84,7 @@ type server interface {
 
 // Start listens on all addresses and serves. ctx limits only the start.
 func Start(ctx context.Context, cfg Config) (*Daemon, error) {
-	d := &Daemon{log: cfg.Logger, catalog: cfg.Catalog, open: cfg.openVolumes(), busy: cfg.Busy}
+	d := &Daemon{log: cfg.Logger, catalog: cfg.Catalog, open: cfg.openVolumes(), busy: cfg.Busy, sockets: cfg.NBDSockets, configured: cfg.NBD}
 	if d.log == nil {
 		d.log = slog.New(slog.DiscardHandler)
 	}
@@ -90,8 +92,12 @@ func Start(ctx context.Context, cfg Config) (*Daemon, error) {
 		WaitForSpace: cfg.WaitForSpace, Bindings: cfg.NBDBindings, AddressBindings: claimsOf(cfg.Catalog)})
 	d.nbd = protocolServer{protocol: "nbd", server: exports}
 	d.iscsi = protocolServer{protocol: "iscsi", server: iscsi.New(iscsiConfig(&cfg, d.log))}
-	d.localNBD = protocolServer{protocol: "nbd", server: exports, listeners: cfg.NBDSockets.listen(ctx, cfg.NBD, d.log)}
-	err := d.nbd.listen(ctx, cfg.NBD, cfg.InsecureNetwork || cfg.NBDTLS.Authenticates())
+	local, err := cfg.NBDSockets.listen(ctx, cfg.NBD)
+	if err != nil {
+		d.log.Warn("local NBD clients must use the addresses of --nbd", "error", err)
+	}
+	d.localNBD = protocolServer{protocol: "nbd", server: exports, listeners: local}
+	err = d.nbd.listen(ctx, cfg.NBD, cfg.InsecureNetwork || cfg.NBDTLS.Authenticates())
 	if err == nil {
 		err = errors.Join(cfg.NBDSockets.share(d.localNBD.listeners), cfg.NBDSockets.share(d.nbd.listeners))
 	}

@@ -1,10 +1,10 @@
 package target
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
-	"log/slog"
 	"net"
 	"os"
 	"path/filepath"
@@ -23,27 +23,42 @@ type LocalSockets struct {
 
 // listen opens the socket at Path, unless it is among the configured addresses. It must come before
 // those, or clients that fall back to them would stay there after a restart.
-func (s LocalSockets) listen(ctx context.Context, configured []string, log *slog.Logger) []net.Listener {
+func (s LocalSockets) listen(ctx context.Context, configured []string) ([]net.Listener, error) {
 	isPath := func(address string) bool {
 		path, ok := strings.CutPrefix(address, "unix:")
 		return ok && filepath.Base(path) == filepath.Base(s.Path) && sameDirectory(filepath.Dir(path), filepath.Dir(s.Path))
 	}
 	if s.Path == "" || len(configured) == 0 {
-		return nil
+		return nil, nil
 	}
 	err := s.createDirectory()
 	if err == nil && slices.ContainsFunc(configured, isPath) {
-		return nil
+		return nil, nil
 	}
 	var l net.Listener
 	if err == nil {
 		l, err = listenUnix(ctx, s.Path)
 	}
 	if err != nil {
-		log.Warn("cannot open the local NBD socket; clients must use the addresses of --nbd", "path", s.Path, "error", err)
+		return nil, fmt.Errorf("cannot open the local NBD socket %s: %w", s.Path, err)
+	}
+	return []net.Listener{l}, nil
+}
+
+// RetryLocalSocket opens the socket of Config.NBDSockets if that has failed so far, and returns why
+// it is not open. It must not be called concurrently, or once Close has been called.
+func (d *Daemon) RetryLocalSocket(ctx context.Context) error {
+	if len(d.localNBD.listeners) > 0 {
 		return nil
 	}
-	return []net.Listener{l}
+	listeners, err := d.sockets.listen(ctx, d.configured)
+	d.localNBD.listeners = listeners
+	if err = cmp.Or(err, d.sockets.share(listeners)); err != nil {
+		d.localNBD.close()
+		d.localNBD.listeners = nil
+	}
+	d.serve(&d.localNBD)
+	return err
 }
 
 // sameDirectory reports whether two paths lead to one directory, as /run and /var/run do.

@@ -19,6 +19,9 @@ import (
 // at the address that own returns, and at a port; 0: any free one.
 func (v *Volumes) Share(own func() (netip.Addr, error), port uint16, log *slog.Logger) {
 	v.ShareThrough(forward.New(forward.Config{Client: v.client, Logger: log, Listen: func() (net.Listener, error) { return listenAtOwn(own, port) }}))
+	if port != 0 { // opens it now, so that a conflict shows before a volume needs the port
+		v.node.Relay().Address()
+	}
 }
 
 // ShareThrough is Share with a node of the catalog's client. The catalog closes the node.
@@ -67,6 +70,14 @@ func listenAtOwn(own func() (netip.Addr, error), port uint16) (net.Listener, err
 func (l ownListener) Close() error {
 	l.stop()
 	return l.Listener.Close()
+}
+
+// SharingFailure returns why other front ends cannot forward requests to this one, or nil.
+func (v *Volumes) SharingFailure() error {
+	if v.node == nil {
+		return nil
+	}
+	return v.node.Failure()
 }
 
 // isUsedElsewhere reports whether another front end has a volume open too.

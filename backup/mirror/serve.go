@@ -85,17 +85,21 @@ func (l *listeners) follow(peers []*mirrorpb.Peer) {
 			delete(l.servers, address)
 		}
 	}
+	var failures []error
 	for _, address := range addresses {
 		if l.servers[address] == nil {
-			l.listen(address)
+			failures = append(failures, l.listen(address))
 		}
+	}
+	if l.Listened != nil {
+		l.Listened(failures)
 	}
 	for _, server := range l.servers {
 		server.Admit(peers)
 	}
 }
 
-func (l *listeners) listen(address string) {
+func (l *listeners) listen(address string) error {
 	listener, err := net.Listen("tcp", address)
 	switch {
 	case err == nil:
@@ -103,10 +107,12 @@ func (l *listeners) listen(address string) {
 		l.servers[address] = l.NewServer(listener)
 		delete(l.failures, address)
 	case errors.Is(err, syscall.EADDRNOTAVAIL): // the address belongs to another host
+		return nil
 	case l.failures[address] != err.Error():
 		l.failures[address] = err.Error()
 		l.Logger.Warn("cannot listen for mirror peers", "address", address, "error", err)
 	}
+	return err
 }
 
 // Server answers peers at one address.

@@ -109,6 +109,7 @@ func startCS(ctx context.Context, env *cmdutil.Env, h Runtime, config cs.Config)
 	if err != nil {
 		return nil, fmt.Errorf("chunk server in %s: %w", config.Dir, ExplainJournal(config.Dir, err))
 	}
+	h.watchInodes(ctx, config.Dir)
 	return &Service{Urls: []string{fmt.Sprintf("cs %d %s", server.ID(), server.Addr())}, Close: server.Close,
 		Busy: whileSyncing(server.Failed()), Failed: server.Failed()}, nil
 }

@@ -130,6 +130,7 @@ func (o *dataPathOptions) start(ctx context.Context, env *cmdutil.Env, h Runtime
 	}
 	catalog, socket := target.NewVolumes(s.Store, s.Meta, o.spaceTimeout), "unix:"+filepath.Join(dataPathDirectory(env), "nbd.sock")
 	catalog.Share(host.ForwardAddress(env.Layout(), s.Meta.Leader), o.forwardPort, h.Logger)
+	h.WatchFrontEnd(ctx, catalog)
 	frontEnd, err := target.Start(ctx, target.Config{Catalog: catalog, NBD: []string{socket}, Logger: h.Logger, Registry: h.Registry, Busy: s.Store.WaitsForDisks,
 		WaitForSpace: o.waitForSpace})
 	if err != nil {

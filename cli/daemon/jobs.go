@@ -4,9 +4,11 @@ import (
 	"context"
 	"maps"
 	"sync"
+	"sync/atomic"
 
 	"pstorage/admin"
 	"pstorage/meta/mirrorpb"
+	"pstorage/meta/monitoring/daemons"
 	"pstorage/meta/services/jobs/worker"
 	"pstorage/meta/snapshots/consolidate"
 )
@@ -22,12 +24,18 @@ func jobHandlers(c *admin.Client) map[string]worker.Handler {
 
 // runJobs makes a service a worker for the cluster's background jobs, and a listener for its
 // mirror peers.
-func runJobs(config admin.Config, host string, r *Service) {
+func runJobs(u *upkeep, config admin.Config, host string, r *Service) {
 	c := admin.New(config)
 	ctx, stop := context.WithCancel(context.Background())
 	var running sync.WaitGroup
 	running.Go(func() { c.RunJobs(ctx, host, jobHandlers(c)) })
-	running.Go(func() { c.MirrorSite().Serve(ctx) })
+	var results atomic.Pointer[[]error]
+	results.Store(new([]error))
+	site := c.MirrorSite()
+	site.Listened = func(all []error) { results.Store(&all) }
+	running.Go(func() { site.Serve(ctx) })
+	others := siblings{commands: []string{daemons.Targets}}
+	u.observe(ctx, "mirror", portAdvice, func() error { return others.filter(*results.Load()...) })
 	closeRest := r.Close
 	r.Close = func() error {
 		stop()

@@ -5,7 +5,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"log/slog"
 	"net/netip"
 	"path/filepath"
 
@@ -24,22 +23,19 @@ import (
 )
 
 // announceMDS announces the metadata server in a directory on its network, so that other machines
-// find it. The function that it returns ends the announcement and closes the server. A server that
-// cannot be announced still runs.
-func announceMDS(dir string, log *slog.Logger, closeServer func() error) func() error {
+// find it.
+func announceMDS(dir string) (stop func() error, err error) {
 	cluster, nameErr := meta.ClusterOf(dir)
 	address, addressErr := meta.AddressOf(dir)
 	at, parseErr := netip.ParseAddrPort(address)
-	err := errors.Join(nameErr, addressErr, parseErr)
-	var announcement *zeroconf.Announcement
-	if err == nil {
-		announcement, err = zeroconf.Announce(zeroconf.Server{Cluster: cluster, Address: at})
+	if err := errors.Join(nameErr, addressErr, parseErr); err != nil {
+		return nil, err
 	}
+	announcement, err := zeroconf.Announce(zeroconf.Server{Cluster: cluster, Address: at})
 	if err != nil {
-		log.Warn("cannot announce the metadata server through zeroconf", "error", err)
-		return closeServer
+		return nil, err
 	}
-	return func() error { return errors.Join(announcement.Close(), closeServer()) }
+	return announcement.Close, nil
 }
 
 // receivers returns those who get a cluster's events from a metadata server on this machine.
@@ -109,16 +105,18 @@ func (o *mdsOptions) run(cmd *cobra.Command, env *cmdutil.Env, _ []string) error
 		h.self.Daemon.Number = uint64(server.ID())
 		h.attend(leader)
 		h.disks.Watch(smart.Metadata, server.ID(), dir)
+		h.watchInodes(ctx, dir)
 		r := &Service{Urls: []string{"mds " + server.ClientAddr()}, Failed: server.Failed(),
 			Close: func() error { return errors.Join(leader.Close(), server.Close()) }}
 		if at, err := meta.AddressOf(dir); err == nil && o.address == "" {
 			r.moved = readdressed(ctx, at, nextOfMDS(discovery.Paths(env.Root(), host.ClusterName(dir)), dir))
 		}
 		runTasks(env, server, h.Logger, r)
-		serveConsole(env, webConsole{consoleOptions: o.console, server: server, self: h.self, cluster: host.ClusterName(dir),
-			flags: []string{"-c", host.ClusterName(dir)}}, h.Logger, r)
+		serveConsole(ctx, env, webConsole{consoleOptions: o.console, server: server, cluster: host.ClusterName(dir),
+			flags: []string{"-c", host.ClusterName(dir)}}, h, r)
 		if o.announced {
-			r.Close = announceMDS(dir, h.Logger, r.Close)
+			r.closeFirst(h.upkeep.start("zeroconf", "give the server's network multicast and UDP port 5353, or remove --zeroconf",
+				func() (func() error, error) { return announceMDS(dir) }))
 		}
 		r.Busy = whileSyncing(server.Failed())
 		return r, nil

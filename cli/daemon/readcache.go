@@ -3,6 +3,7 @@ package daemon
 import (
 	"bufio"
 	"context"
+	"errors"
 	"fmt"
 	"io"
 	"log/slog"
@@ -94,12 +95,12 @@ type ReadCache struct {
 
 // openCache opens the cache that the options ask for, if any. If that fails, the daemon goes
 // without one: a broken SSD must not keep a host from its disks.
-func openCache(ctx context.Context, env *cmdutil.Env, h Runtime, o CacheOptions) *ReadCache {
+func openCache(alive context.Context, env *cmdutil.Env, h Runtime, o CacheOptions) *ReadCache {
 	r := &ReadCache{path: o.Path, log: h.Logger.With("cache", o.Path)}
 	if o.Path == "" {
 		return r
 	}
-	ctx, cancel := context.WithTimeout(ctx, cacheOpenTimeout)
+	ctx, cancel := context.WithTimeout(alive, cacheOpenTimeout)
 	defer cancel()
 	_, err := os.Stat(o.Path)
 	if err != nil { // an existing cache is only reported, like other directories
@@ -115,6 +116,12 @@ func openCache(ctx context.Context, env *cmdutil.Env, h Runtime, o CacheOptions)
 		s := r.stats()
 		r.log.Info("read cache opened", "size", s.MainSize+s.BootSize, "kept", s.Used)
 	}
+	h.upkeep.observe(alive, "read-cache", "repair or replace the SSD, and restart the front end", func() error {
+		if err != nil || r.stats().Working {
+			return err
+		}
+		return errors.New("its SSD has failed, so all reads go to the cluster")
+	})
 	h.Registry.MustRegister(cache.Collector(r.stats))
 	h.disks.Watch(smart.Cache, 0, filepath.Dir(o.Path)) // also if the file could not be made
 	return r

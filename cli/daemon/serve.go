@@ -40,6 +40,7 @@ type Runtime struct {
 	notify   func(state string) // tells the service manager
 	self     *report.Process    // what the process can tell about itself
 	disks    *smart.Monitor     // is told the folders of the service
+	upkeep   *upkeep
 }
 
 // Service is a service that was started.
@@ -50,6 +51,12 @@ type Service struct {
 	Busy    func() bool     // reports whether close waits for disks that are slow, but work; nil: never
 	Failed  <-chan struct{} // closed when the service cannot continue; close returns the reason. nil: it never is
 	moved   <-chan struct{} // closed when it has to be started again (readdressed). nil: it never is
+}
+
+// closeFirst adds a part that must end before the rest of the service.
+func (s *Service) closeFirst(part func() error) {
+	rest := s.Close
+	s.Close = func() error { return errors.Join(part(), rest()) }
 }
 
 // Process is the common part of the commands that run until a signal ends them.
@@ -119,7 +126,8 @@ func (d Process) Run(cmd *cobra.Command, start func(context.Context, Runtime) (*
 		if err := Notify(d.Env.Getenv("NOTIFY_SOCKET"), state); err != nil {
 			logger.Warn("cannot notify the service manager", "error", err)
 		}
-	}, report.NewProcess(cmd.Name(), d.Name, cmdutil.Version, recent, registry), d.diskMonitor(cmd.Name(), logger)}
+	}, report.NewProcess(cmd.Name(), d.Name, cmdutil.Version, recent, registry), d.diskMonitor(cmd.Name(), logger), newUpkeep(logger)}
+	h.self.AddFindings(h.upkeep.report)
 	if d.Metrics != "" {
 		metrics, err := serveMetrics(d.Metrics, d.Env.Insecure, h.Registry, logger)
 		if err != nil {
@@ -128,6 +136,7 @@ func (d Process) Run(cmd *cobra.Command, start func(context.Context, Runtime) (*
 		defer metrics.Close()
 		logger.Info("serving metrics", "url", "http://"+metrics.Addr()+"/metrics")
 		h.self.Daemon.Metrics = metrics.Addr()
+		h.watchAddresses(ctx, "metrics", d.Metrics)
 	}
 	if d.Cluster != "" {
 		if err := h.self.Listen(ctx, host.ReportSockets(d.Env, d.Cluster), logger); err != nil {
@@ -152,6 +161,7 @@ func (d Process) Run(cmd *cobra.Command, start func(context.Context, Runtime) (*
 		keys := keycheck.NewWatcher(d.Env, d.Cluster, logger)
 		h.self.AddFindings(keys.Report)
 		go keys.Run(ctx)
+		h.watchHost(ctx, d.Env, d.Cluster)
 	}
 	return orders.confirmStop(d.untilSignal(ctx, h, service))
 }

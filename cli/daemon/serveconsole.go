@@ -2,11 +2,13 @@ package daemon
 
 import (
 	"cmp"
-	"errors"
+	"context"
 	"log/slog"
 	"net"
-	"os"
 	"strconv"
+	"sync"
+	"sync/atomic"
+	"time"
 
 	"github.com/spf13/cobra"
 
@@ -14,16 +16,13 @@ import (
 	"pstorage/admin/console"
 	"pstorage/admin/console/action"
 	"pstorage/admin/console/view"
-	"pstorage/admin/report"
 	"pstorage/cli/cmdutil"
 	"pstorage/cli/host"
 	"pstorage/meta"
 	"pstorage/meta/client"
 	"pstorage/meta/discovery"
-	"pstorage/meta/fsm"
 	"pstorage/meta/metapb"
 	"pstorage/meta/monitoring/daemons"
-	"pstorage/meta/monitoring/health"
 	"pstorage/meta/networks"
 )
 
@@ -42,6 +41,8 @@ func (f *consoleFlag) add(cmd *cobra.Command) {
 		"serve the web console at `ADDR`, a comma-separated list of IP[:PORT] or front network names; \"auto\" uses port 2580 "+
 			"on the front networks or on loopback, and an empty value disables the console")
 }
+
+func (f consoleFlag) isAuto() bool { return len(f) == 1 && f[0] == consoleAuto }
 
 // Check refuses what can never be an address. Names of networks are known only later.
 func (f consoleFlag) Check() error {
@@ -64,7 +65,7 @@ func (f consoleFlag) Addresses(l discovery.Layout, texts networks.Texts, mds str
 		return nil, err
 	}
 	entries := []string(f)
-	if len(f) == 1 && f[0] == consoleAuto {
+	if f.isAuto() {
 		own, _, _ := net.SplitHostPort(mds) // it is listened at
 		switch {
 		case texts.Front != "":
@@ -116,58 +117,64 @@ type webConsole struct {
 	cluster   string
 	flags     []string // by which commands on this machine find the cluster
 	frontEnds []view.FrontEnd
-	self      *report.Process // reports problems of the certificate; nil: the server is the only one, and does
-	link      bool            // the daemon prints a link that signs in, and not only the address
+	link      bool // the daemon prints a link that signs in, and not only the address
 }
 
-// serveConsole adds a console to a running service. If it cannot, it only says so: the cluster
+// serveConsole adds a console to a running service. If it cannot, it keeps trying: the cluster
 // needs its metadata server more than the console.
-func serveConsole(env *cmdutil.Env, w webConsole, log *slog.Logger, r *Service) {
+func serveConsole(ctx context.Context, env *cmdutil.Env, w webConsole, h Runtime, r *Service) {
 	if len(w.at) == 0 {
 		return
 	}
+	var running atomic.Pointer[console.Console]
+	var warn sync.Once
+	others := siblings{commands: []string{daemons.MetadataServer, "up"}}
+	r.closeFirst(h.upkeep.start("console", portAdvice+", or choose another address with --console; the REST API is down too", func() (func() error, error) {
+		served, addresses, err := w.start(env, h.Logger)
+		if err != nil {
+			warn.Do(func() { h.Logger.Warn("cannot start the web console; continuing without it", "error", err) })
+			if w.at.isAuto() { // several metadata servers on one host share the default port
+				err = others.filter(err)
+			}
+			return nil, err
+		}
+		running.Store(served)
+		h.watchAddresses(ctx, "console", addresses...)
+		h.upkeep.watch(ctx, time.Second, func() *metapb.HostProblem { return consoleCertificateProblem(served) })
+		return served.Close, nil
+	}))
+	if served := running.Load(); served != nil {
+		if r.console = served.URL(); w.link {
+			r.console = served.Link(nil)
+		}
+	}
+}
+
+func (w webConsole) start(env *cmdutil.Env, log *slog.Logger) (*console.Console, []string, error) {
 	part, mds := w.server.Console(), discovery.ServerAddress(w.server.ClientAddr())
 	hint := func(s client.Silence) string {
 		return host.UnreachableHint(&cmdutil.Env{Getenv: env.Getenv, Cluster: w.cluster}, s)
 	}
 	addresses, err := w.at.Addresses(discovery.Paths(env.Root(), w.cluster), part.Networks(), w.server.ClientAddr())
-	var served *console.Console
-	if err == nil {
-		served, err = console.Start(console.Config{
-			Addresses: addresses, Server: part, Certificate: w.certificate, FrontEnds: w.frontEnds, Version: cmdutil.Version, Logger: log,
-			Admin: admin.Config{Servers: []string{mds}, Root: env.Root(), Hint: hint},
-			Site:  action.Site{Flags: w.flags, Cluster: w.cluster, MDS: mds},
-		})
-	}
 	if err != nil {
-		log.Warn("cannot start the web console; continuing without it (use --console to choose another address)", "error", err)
-		return
+		return nil, nil, err
 	}
-	part.Offer(served.Link)
-	w.reportCertificate(part, served)
-	if r.console = served.URL(); w.link {
-		r.console = served.Link(nil)
+	served, err := console.Start(console.Config{
+		Addresses: addresses, Server: part, Certificate: w.certificate, FrontEnds: w.frontEnds, Version: cmdutil.Version, Logger: log,
+		Admin: admin.Config{Servers: []string{mds}, Root: env.Root(), Hint: hint},
+		Site:  action.Site{Flags: w.flags, Cluster: w.cluster, MDS: mds},
+	})
+	if err == nil {
+		part.Offer(served.Link)
 	}
-	closeRest := r.Close
-	r.Close = func() error { return errors.Join(served.Close(), closeRest()) }
+	return served, addresses, err
 }
 
-// reportCertificate makes the problems of the administrator's certificate a condition.
-func (w webConsole) reportCertificate(part *meta.Console, served *console.Console) {
-	const advice = "renew or correct the files of --console-cert and --console-key, which are reloaded automatically"
-	if w.self != nil {
-		w.self.AddFindings(func(v *metapb.Vitals) {
-			if what := served.CertificateProblem(); what != "" {
-				v.Problems = append(v.Problems, &metapb.HostProblem{Code: daemons.ConsoleCertificate, What: daemons.Literal(what), Advice: advice})
-			}
-		})
-		return
+func consoleCertificateProblem(served *console.Console) *metapb.HostProblem {
+	what := served.CertificateProblem()
+	if what == "" {
+		return nil
 	}
-	here, _ := os.Hostname() // it is only for people
-	part.Watch(func(_ *fsm.View, add func(health.Condition)) {
-		if what := served.CertificateProblem(); what != "" {
-			add(health.Condition{Code: daemons.ConsoleCertificate, Severity: health.Warning, Kind: health.Host, Object: here,
-				What: "{has|have} " + daemons.Literal(what), Advice: advice})
-		}
-	})
+	return &metapb.HostProblem{Code: daemons.ConsoleCertificate, What: daemons.Literal(what),
+		Advice: "renew or correct the files of --console-cert and --console-key, which are reloaded automatically"}
 }

@@ -4,9 +4,11 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"io/fs"
 	"log/slog"
 	"path/filepath"
 	"slices"
+	"syscall"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -18,8 +20,10 @@ import (
 	"pstorage/cli/cmdutil"
 	"pstorage/cli/embedded"
 	"pstorage/cli/host"
+	"pstorage/internal/lockfile"
 	"pstorage/meta/client"
 	"pstorage/meta/metapb"
+	"pstorage/meta/monitoring/daemons"
 	"pstorage/ploop/namespace"
 	"pstorage/target"
 	"pstorage/target/nbd"
@@ -32,6 +36,7 @@ type targetOptions struct {
 	forwardPort    uint16
 	spaceTimeout   time.Duration
 	cache          CacheOptions
+	started        bool
 }
 
 // TargetCommand returns the command targetd.
@@ -58,7 +63,7 @@ Unix sockets, unless you set --nbd-socket-group.`,
 		Example: "  pstorage -c pcs1 targetd\n  pstorage -c pcs1 targetd --nbd unix:/run/pstorage/nbd.sock --iscsi 127.0.0.1:3260\n" +
 			"  pstorage -c pcs1 targetd --iscsi front --insecure-network",
 		Args: cmdutil.Exactly(),
-		RunE: func(cmd *cobra.Command, _ []string) error { return o.run(cmd, env) },
+		RunE: func(cmd *cobra.Command, _ []string) error { return o.announcing(cmd.Context(), env, o.run(cmd, env)) },
 	}
 	o.nbd.Add(cmd, LocalNBD)
 	o.nbd.addExports(cmd)
@@ -72,6 +77,22 @@ Unix sockets, unless you set --nbd-socket-group.`,
 	cmdutil.MetricsFlag(cmd, &o.metrics)
 	env.DaemonFlags(cmd)
 	return cmd
+}
+
+// announcing reports a failed start to the cluster, if a service manager will retry it.
+func (o *targetOptions) announcing(ctx context.Context, env *cmdutil.Env, err error) error {
+	if err == nil || o.started || env.Getenv("NOTIFY_SOCKET") == "" {
+		return err
+	}
+	state := o.stateDir(env)
+	if _, running := lockfile.Held(filepath.Join(state, host.LockName)); !running {
+		announceFailure(ctx, env, daemons.Targets, state, err)
+	}
+	return err
+}
+
+func (o *targetOptions) stateDir(env *cmdutil.Env) string {
+	return cmp.Or(o.state, filepath.Join(env.Layout().Lib, "targetd"))
 }
 
 func (o *targetOptions) run(cmd *cobra.Command, env *cmdutil.Env) error {
@@ -100,9 +121,7 @@ func (o *targetOptions) run(cmd *cobra.Command, env *cmdutil.Env) error {
 	if err != nil {
 		return err
 	}
-	if o.state == "" {
-		o.state = filepath.Join(env.Layout().Lib, "targetd")
-	}
+	o.state = o.stateDir(env)
 	sockets, err := o.nbd.localSockets(env, o.state)
 	if err != nil {
 		return err
@@ -134,9 +153,12 @@ func (o *targetOptions) run(cmd *cobra.Command, env *cmdutil.Env) error {
 		if err == nil {
 			h.self.Daemon.FrontEnds, h.self.Daemon.OnlyExports = r.Urls, o.nbd.only
 			h.self.Daemon.HostAliases = []string{me.Name, me.Shown, me.ID}
-			o.nbd.reportCertificates(ctx, h.self)
+			o.started = true
+			o.nbd.watchCertificates(ctx, h.upkeep)
+			h.watchAddresses(ctx, "nbd", o.nbd.Addresses...)
+			h.watchAddresses(ctx, "iscsi", o.iscsi...)
 			h.attend(meta)
-			runJobs(admin.Config{Cluster: env.Cluster, Servers: env.Servers, Root: env.Root(), Logger: h.Logger}, cmp.Or(me.Shown, me.Name), r)
+			runJobs(h.upkeep, admin.Config{Cluster: env.Cluster, Servers: env.Servers, Root: env.Root(), Logger: h.Logger}, cmp.Or(me.Shown, me.Name), r)
 			r.moved = readdressedFront(ctx, env.Layout(), here.Texts, asked, slices.Concat(o.nbd.Addresses, o.iscsi))
 		}
 		return r, err
@@ -183,7 +205,15 @@ func (o *targetOptions) start(ctx context.Context, env *cmdutil.Env, h Runtime, 
 		return nil, err
 	}
 	c.Add(func() error { return server.Close(context.Background()) })
-	c.Add(serveVhost(env, o.state, config))
+	c.Add(h.upkeep.keep("nbd-socket", "remove whatever is in the place of the socket", func() error {
+		err := server.RetryLocalSocket(context.WithoutCancel(ctx))
+		if errors.Is(err, fs.ErrPermission) || errors.Is(err, syscall.EROFS) || errors.Is(err, syscall.EINVAL) { // this daemon can never have one
+			return nil
+		}
+		return err
+	}))
+	c.Add(serveVhost(env, h.upkeep, o.state, config))
+	h.WatchFrontEnd(ctx, catalog)
 	return &Service{Urls: frontEnds(server.NBD(), server.ISCSI(), config.NBDTLS), Close: c.Close, Busy: volumes.WaitsForDisks}, nil
 }
 

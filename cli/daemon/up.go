@@ -98,10 +98,12 @@ func up(env *cmdutil.Env, cmd *cobra.Command, flags upFlags) error {
 		}
 		syncing := whileSyncing(nil)
 		r := &Service{Urls: ways, Close: cluster.Close, Busy: func() bool { return cluster.WaitsForDisks() || syncing() }}
-		cluster.MetadataServer().Console().Watch(flags.nbd.certificateConditions(ctx, config.Host))
+		cluster.MetadataServer().Console().Watch(h.upkeep.conditions(config.Host))
+		flags.nbd.watchCertificates(ctx, h.upkeep)
+		h.watchInodes(ctx, config.Dir)
 		runTasks(env, cluster.MetadataServer(), h.Logger, r)
-		runJobs(ownAdmin(env, cluster.MetadataServer(), h.Logger), config.Host, r)
-		serveConsole(env, upConsole(flags.console, config, cluster), h.Logger, r)
+		runJobs(h.upkeep, ownAdmin(env, cluster.MetadataServer(), h.Logger), config.Host, r)
+		serveConsole(ctx, env, upConsole(flags.console, config, cluster), h, r)
 		return r, nil
 	})
 }

@@ -29,6 +29,12 @@ func HotplugFile(env *cmdutil.Env, given string) string {
 	return cmp.Or(given, filepath.Join("/", env.Root(), "etc/pstorage/hotplug.config"))
 }
 
+// HotplugLock returns the file that hotplugd locks. There is one for each host, whatever the
+// cluster, because two daemons would both take a new disk.
+func HotplugLock(env *cmdutil.Env) string {
+	return filepath.Join(filepath.Dir(env.Layout().Run), "hotplugd.lock")
+}
+
 // reloadTimeout limits how long a command waits for systemd, whose generators may take 90 s.
 const reloadTimeout = 2 * time.Minute
 

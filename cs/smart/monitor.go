@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"fmt"
 	"log/slog"
 	"maps"
 	"path/filepath"
@@ -25,6 +26,8 @@ import (
 const (
 	// CheckEvery is how often smartctl is asked about each disk.
 	CheckEvery = 10 * time.Minute
+	// retryInterval replaces it while smartctl cannot run.
+	retryInterval = 30 * time.Second
 	// reportInterval is how often the leader hears of the disks. A new leader has to know them
 	// before it says in events which conditions have ended.
 	reportInterval = 5 * time.Second
@@ -83,6 +86,7 @@ type disk struct {
 	meter  activity.DiskMeter // of the goroutine that reports
 	result result
 	due    time.Time // of the next check
+	broken error     // why the last check could not run, unless the disk just lacks support
 }
 
 // New returns a Monitor that watches nothing yet.
@@ -270,5 +274,31 @@ func (m *Monitor) note(d *disk, began time.Time, r result, err error) {
 	}
 	d.result = result{cmp.Or(r.model, d.result.model), cmp.Or(r.serial, d.result.serial), r.smart}
 	d.due = began.Add(CheckEvery - reportInterval) // the next look at the clock may be so much later
+	if d.broken = nil; isBroken(d.name, err) {
+		if d.broken = err; !errors.Is(err, errHangs) {
+			d.due = began.Add(retryInterval)
+		}
+	}
 	retry.Wake(m.changed)
+}
+
+// isBroken reports whether a check has failed for a reason that an administrator can remove.
+func isBroken(disk string, err error) bool {
+	if errors.Is(err, errMissing) { // virtio and loop devices would have no answer anyway
+		return strings.HasPrefix(disk, "sd") || strings.HasPrefix(disk, "nvme")
+	}
+	_, answered := errors.AsType[noVerdict](err)
+	return err != nil && !errors.Is(err, errOff) && !answered
+}
+
+// Failure returns why disks are not being checked, or nil.
+func (m *Monitor) Failure() error {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	for _, d := range m.sorted() {
+		if d.broken != nil {
+			return fmt.Errorf("cannot check disk %s: %w", d.name, d.broken)
+		}
+	}
+	return nil
 }

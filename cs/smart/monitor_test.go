@@ -18,8 +18,9 @@ import (
 // leader keeps the last report.
 type leader struct {
 	grpc.ClientConnInterface
-	mu    sync.Mutex
-	disks map[string]*metapb.Disk
+	mu      sync.Mutex
+	disks   map[string]*metapb.Disk
+	monitor *Monitor
 }
 
 func (l *leader) Invoke(_ context.Context, _ string, in, _ any, _ ...grpc.CallOption) error {
@@ -50,7 +51,7 @@ func (h host) watch(c Config) *leader {
 		c.Program = h.path("smartctl")
 	}
 	m, l := New(c), &leader{}
-	m.system = h.system
+	m.system, l.monitor = h.system, m
 	m.add(directory{use: &metapb.DiskUse{Kind: string(Journal), Server: 1025}, devices: []string{h.path("sys/block/md0")}})
 	m.ReportTo(l)
 	go m.Run(h.t.Context())
@@ -149,5 +150,30 @@ func TestEndlessOutputOfSmartctlIsCutOff(t *testing.T) {
 	h.write("smartctl", "#!/bin/sh\ncommand -p yes\n")
 	if _, err := New(Config{Program: h.path("smartctl")}).check(t.Context(), "sda"); !errors.Is(err, errNoJSON) {
 		t.Error(err)
+	}
+}
+
+func TestChecksThatCannotRunAreAFailureUntilTheyCan(t *testing.T) {
+	for answer, broken := range map[string]bool{
+		"unknown option": true,
+		`{"smartctl": {"version": [7, 3], "messages": [{"string": "open device: /dev/sda failed: Permission denied"}]}}`: true,
+		`{"smartctl": {"version": [7, 3], "messages": [{"string": "Device is in STANDBY mode"}]}}`:                       false,
+		`{"smartctl": {"version": [7, 3]}}`: false,
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			h := layered(t)
+			h.answers(answer)
+			l := h.watch(Config{})
+			if l.after(0, "sda"); (l.monitor.Failure() != nil) != broken {
+				t.Errorf("%s: %v", answer, l.monitor.Failure())
+			}
+			h.answers(sound)
+			if l.after(time.Minute, "sda"); l.monitor.Failure() != nil {
+				t.Errorf("%s, then repaired: %v", answer, l.monitor.Failure())
+			}
+		})
+	}
+	if !isBroken("sda", errMissing) || isBroken("vda", errMissing) || isBroken("sda", errOff) {
+		t.Error("only a physical disk needs smartctl, unless checks are disabled")
 	}
 }

@@ -101,12 +101,20 @@ func judge(text []byte) (result, error) {
 	return r, nil
 }
 
+// noVerdict is the reason of a disk that is unsupported or spun down.
+type noVerdict struct{ error }
+
 // reason returns why the output says nothing about the disk's health.
 func (o *output) reason() error {
-	if m := o.Smartctl.Messages; len(m) > 0 {
-		return fmt.Errorf("smartctl: %s", m[0].String)
+	m := o.Smartctl.Messages
+	if len(m) == 0 {
+		return noVerdict{errors.New("S.M.A.R.T. is unsupported or disabled on this disk")}
 	}
-	return errors.New("S.M.A.R.T. is unsupported or disabled on this disk")
+	err := fmt.Errorf("smartctl: %s", m[0].String)
+	if strings.Contains(m[0].String, "Permission denied") { // smartctl has no code for it
+		return err
+	}
+	return noVerdict{err}
 }
 
 // verdict collects the findings about a disk.

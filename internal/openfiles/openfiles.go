@@ -73,3 +73,16 @@ func descriptor(conn net.Conn) (number int) {
 	}
 	return number
 }
+
+// Usage returns how many files are open at least, and from how many on Guard refuses connections.
+func Usage() (used, refusedFrom int) {
+	refusedFrom = Limit() / 4 * 3
+	fd, err := syscall.Open("/", syscall.O_RDONLY|syscall.O_CLOEXEC, 0) // gets the lowest free number
+	if Exhausted(err) {
+		return refusedFrom, refusedFrom
+	} else if err != nil {
+		return 0, refusedFrom
+	}
+	_ = syscall.Close(fd)
+	return fd, refusedFrom
+}

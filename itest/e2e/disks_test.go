@@ -40,6 +40,13 @@ func TestADyingDiskIsShownUntilItIsReplaced(t *testing.T) {
 		t.Errorf("no table of disks:\n%s", stat)
 	}
 
+	state, err := c.State(t.Context())
+	must(t, err)
+	for _, d := range state.Disks {
+		command(t, c, "disk", "acknowledge", d.Host+":"+d.Name)
+	}
+	eventually.State(t, c, time.Minute, "the warning is acknowledged", func(s views.Status) bool { return s.State() == "healthy" })
+
 	smartctl.Answer(atadisk.Disk{})
 	c.CS[0].Kill() // a daemon that starts checks its disks
 	must(t, c.StartCS(newContext(t), 0))

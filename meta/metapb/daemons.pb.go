@@ -40,6 +40,7 @@ type Daemon struct {
 	FoundDevices   bool                   `protobuf:"varint,23,opt,name=found_devices,json=foundDevices,proto3" json:"found_devices,omitempty"`        // of a CSI driver: its node had mapped volumes when it started
 	ChecksDeletion bool                   `protobuf:"varint,340,opt,name=checks_deletion,json=checksDeletion,proto3" json:"checks_deletion,omitempty"` // its readers of snapshots notice a deletion before they use a compacted level
 	TakesOrders    bool                   `protobuf:"varint,720,opt,name=takes_orders,json=takesOrders,proto3" json:"takes_orders,omitempty"`
+	StartError     string                 `protobuf:"bytes,880,opt,name=start_error,json=startError,proto3" json:"start_error,omitempty"` // it could not start, and only attends to say so
 	unknownFields  protoimpl.UnknownFields
 	sizeCache      protoimpl.SizeCache
 }
@@ -177,6 +178,13 @@ func (x *Daemon) GetTakesOrders() bool {
 		return x.TakesOrders
 	}
 	return false
+}
+
+func (x *Daemon) GetStartError() string {
+	if x != nil {
+		return x.StartError
+	}
+	return ""
 }
 
 type FromDaemon struct {
@@ -745,6 +753,7 @@ type HostProblem struct {
 	Code          string                 `protobuf:"bytes,1,opt,name=code,proto3" json:"code,omitempty"`
 	What          string                 `protobuf:"bytes,2,opt,name=what,proto3" json:"what,omitempty"`
 	Advice        string                 `protobuf:"bytes,3,opt,name=advice,proto3" json:"advice,omitempty"`
+	Subject       string                 `protobuf:"bytes,800,opt,name=subject,proto3" json:"subject,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -796,6 +805,13 @@ func (x *HostProblem) GetWhat() string {
 func (x *HostProblem) GetAdvice() string {
 	if x != nil {
 		return x.Advice
+	}
+	return ""
+}
+
+func (x *HostProblem) GetSubject() string {
+	if x != nil {
+		return x.Subject
 	}
 	return ""
 }
@@ -1066,7 +1082,7 @@ var File_meta_metapb_daemons_proto protoreflect.FileDescriptor
 
 const file_meta_metapb_daemons_proto_rawDesc = "" +
 	"\n" +
-	"\x19meta/metapb/daemons.proto\x12\x10pstorage.meta.v1\x1a\x19meta/metapb/backups.proto\x1a\x16meta/metapb/meta.proto\"\xbc\x03\n" +
+	"\x19meta/metapb/daemons.proto\x12\x10pstorage.meta.v1\x1a\x19meta/metapb/backups.proto\x1a\x16meta/metapb/meta.proto\"\xde\x03\n" +
 	"\x06Daemon\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x12\n" +
 	"\x04kind\x18\x02 \x01(\tR\x04kind\x12\x12\n" +
@@ -1084,7 +1100,9 @@ const file_meta_metapb_daemons_proto_rawDesc = "" +
 	"\fhost_aliases\x18\x16 \x03(\tR\vhostAliases\x12#\n" +
 	"\rfound_devices\x18\x17 \x01(\bR\ffoundDevices\x12(\n" +
 	"\x0fchecks_deletion\x18\xd4\x02 \x01(\bR\x0echecksDeletion\x12\"\n" +
-	"\ftakes_orders\x18\xd0\x05 \x01(\bR\vtakesOrders\"\xbd\x02\n" +
+	"\ftakes_orders\x18\xd0\x05 \x01(\bR\vtakesOrders\x12 \n" +
+	"\vstart_error\x18\xf0\x06 \x01(\tR\n" +
+	"startError\"\xbd\x02\n" +
 	"\n" +
 	"FromDaemon\x12.\n" +
 	"\x05hello\x18\x01 \x01(\v2\x18.pstorage.meta.v1.DaemonR\x05hello\x12\x18\n" +
@@ -1125,11 +1143,12 @@ const file_meta_metapb_daemons_proto_rawDesc = "" +
 	"\vhalf_duplex\x18\x06 \x01(\bR\n" +
 	"halfDuplex\x12:\n" +
 	"\bproblems\x18\xd0\x05 \x03(\v2\x1d.pstorage.meta.v1.HostProblemR\bproblems\x127\n" +
-	"\tdisk_keys\x18\xd1\x05 \x03(\v2\x19.pstorage.meta.v1.DiskKeyR\bdiskKeys\"M\n" +
+	"\tdisk_keys\x18\xd1\x05 \x03(\v2\x19.pstorage.meta.v1.DiskKeyR\bdiskKeys\"h\n" +
 	"\vHostProblem\x12\x12\n" +
 	"\x04code\x18\x01 \x01(\tR\x04code\x12\x12\n" +
 	"\x04what\x18\x02 \x01(\tR\x04what\x12\x16\n" +
-	"\x06advice\x18\x03 \x01(\tR\x06advice\"M\n" +
+	"\x06advice\x18\x03 \x01(\tR\x06advice\x12\x19\n" +
+	"\asubject\x18\xa0\x06 \x01(\tR\asubject\"M\n" +
 	"\aDiskKey\x12\x1e\n" +
 	"\n" +
 	"generation\x18\x01 \x01(\rR\n" +

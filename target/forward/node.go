@@ -46,6 +46,7 @@ type Node struct {
 	mu        sync.Mutex
 	held      map[uint64]*held // by file
 	listening bool
+	failure   error // why the listener is not running
 }
 
 // Device is a volume that a Node has opened.
@@ -171,19 +172,35 @@ func (n *Node) listen() {
 	}
 }
 
-// serve runs the listener. If that fails, a later renewal starts it again.
+// serve runs the listener, and starts it again if it fails.
 func (n *Node) serve() {
-	l, err := n.cfg.Listen()
-	if err == nil {
-		err = n.accept(l)
+	for {
+		l, err := n.cfg.Listen()
+		if err == nil {
+			n.setFailure(nil)
+			err = n.accept(l)
+		}
+		if n.ctx.Err() == nil && n.setFailure(err) == nil {
+			n.cfg.Logger.Error("cannot accept requests from other front ends", "error", err)
+		}
+		if !retry.Wait(n.ctx.Done(), time.Second) {
+			return
+		}
 	}
-	if n.ctx.Err() == nil {
-		n.cfg.Logger.Error("cannot accept requests from other front ends", "error", err)
-	}
-	retry.Wait(n.ctx.Done(), time.Second)
+}
+
+func (n *Node) setFailure(err error) (before error) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
-	n.listening = false
+	before, n.failure = n.failure, err
+	return before
+}
+
+// Failure returns why the listener for other front ends is not running, once a volume needs it.
+func (n *Node) Failure() error {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	return n.failure
 }
 
 func (n *Node) accept(inner net.Listener) error {

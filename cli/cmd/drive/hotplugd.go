@@ -126,12 +126,10 @@ func runHotplug(ctx context.Context, env *cmdutil.Env, c hotplug.Config) error {
 	if err != nil {
 		return err
 	}
-	// One daemon for each host, whatever the cluster: two would both take a new disk.
-	run := filepath.Dir(env.Layout().Run)
-	if err := os.MkdirAll(run, 0o755); err != nil {
+	if err := os.MkdirAll(filepath.Dir(host.HotplugLock(env)), 0o755); err != nil {
 		return err
 	}
-	lock, err := lockfile.Take(filepath.Join(run, "hotplugd.lock"))
+	lock, err := lockfile.Take(host.HotplugLock(env))
 	if err != nil {
 		return fmt.Errorf("cannot start: %w", err)
 	}

@@ -72,6 +72,7 @@ func serveNBD(ctx context.Context, env *cmdutil.Env, s *daemon.ClusterStore, h d
 	c.Add(names.Close)
 	catalog := target.NewVolumes(s.Store, s.Meta, cmdutil.DefaultRoomWait)
 	catalog.Share(host.ForwardAddress(env.Layout(), s.Meta.Leader), 0, h.Logger)
+	h.WatchFrontEnd(ctx, catalog)
 	catalog.ServeDisks(namespace.New(names))
 	server, err := target.Start(ctx, target.Config{Catalog: catalog, NBD: addresses, WaitForSpace: true, Logger: h.Logger, Registry: h.Registry})
 	if err == nil {

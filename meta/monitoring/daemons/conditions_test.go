@@ -188,3 +188,16 @@ func TestAHostThatRefusesNBDClientsDegradesTheCluster(t *testing.T) {
 		}
 	})
 }
+
+func TestAFailedStartIsReportedOnlyWhileItIsRetried(t *testing.T) {
+	atSite(t, func(s *site) {
+		ctx, exit := context.WithCancel(s.t.Context())
+		m := &machine{ctx: ctx, says: make(chan *metapb.FromDaemon, 2), expires: time.Now().AddDate(1, 0, 0)}
+		m.says <- &metapb.FromDaemon{Hello: &metapb.Daemon{Id: "id", Kind: Targets, Name: "/t", Host: "h1", StartError: "port taken"}}
+		go func() { _ = s.list.Attend(m) }()
+		synctest.Wait()
+		exit()
+		s.within(10*time.Second, "service h1:targetd is not running: port taken")
+		s.within(time.Minute, "")
+	})
+}

@@ -126,7 +126,7 @@ func (r *Registry) Attend(stream grpc.BidiStreamingServer[metapb.FromDaemon, met
 	if err != nil {
 		return err
 	}
-	if first.Started {
+	if first.Started && first.Hello.StartError == "" {
 		r.watcher.Started(first.Hello)
 	}
 	ctx, cancel := context.WithCancelCause(stream.Context())
@@ -264,7 +264,7 @@ func (r *Registry) leave(a *daemonSession, inOrder bool) {
 	defer r.mu.Unlock()
 	close(a.gone)
 	a.daemon.SilentUnix = time.Now().Unix()
-	if k := keyOf(a.daemon); inOrder && r.known[k] == a {
+	if k := keyOf(a.daemon); inOrder && r.known[k] == a && a.daemon.StartError == "" {
 		delete(r.known, k)
 	}
 }
@@ -272,10 +272,18 @@ func (r *Registry) leave(a *daemonSession, inOrder bool) {
 // forget drops daemons that have been gone for long. r.mu is held.
 func (r *Registry) forget() {
 	for k, a := range r.known {
-		if since := a.daemon.SilentUnix; since != 0 && time.Since(time.Unix(since, 0)) > remembered {
+		if since := a.daemon.SilentUnix; since != 0 && time.Since(time.Unix(since, 0)) > a.kept() {
 			delete(r.known, k)
 		}
 	}
+}
+
+// kept returns how long a daemon is listed after its stream has ended.
+func (a *daemonSession) kept() time.Duration {
+	if a.daemon.StartError != "" {
+		return failedStartLasts
+	}
+	return remembered
 }
 
 // Complete reports whether all running daemons have had the time to find this leader.

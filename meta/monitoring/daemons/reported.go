@@ -4,9 +4,11 @@ import (
 	"cmp"
 	"slices"
 	"strings"
+	"time"
 	"unicode"
 
 	"pstorage/meta/metapb"
+	"pstorage/meta/monitoring/budget"
 	"pstorage/meta/monitoring/health"
 )
 
@@ -18,9 +20,18 @@ const (
 	ConsoleCertificate    = "console-certificate"
 	NBDCertificate        = "nbd-certificate"
 	NBDCertificateInvalid = "nbd-certificate-invalid"
+	ServiceDown           = "service-down"
 )
 
-var reportedCodes = []string{DiskKeyUnusable, DiskKeyMismatch, DiskKeyRotation, ConsoleCertificate, NBDCertificate, NBDCertificateInvalid}
+var reportedCodes = []string{DiskKeyUnusable, DiskKeyMismatch, DiskKeyRotation, ConsoleCertificate, NBDCertificate, NBDCertificateInvalid,
+	ServiceDown, budget.NearCode}
+
+const (
+	// maxProblems is how many problems of one daemon count.
+	maxProblems = 32
+	// failedStartLasts is how long a failed start is reported. The service manager retries sooner.
+	failedStartLasts = time.Minute
+)
 
 // MaxDiskKeys is how many generations of its disk key a host reports.
 const MaxDiskKeys = 16
@@ -39,24 +50,58 @@ func (r *Registry) reports() map[string][]*metapb.Vitals {
 	return all
 }
 
+// reportedProblems adds each problem once, although several daemons of a host may find it.
 func (r *Registry) reportedProblems(add func(health.Condition)) {
+	seen := map[health.Identity]bool{}
+	once := func(c health.Condition) {
+		if !seen[c.Identity()] {
+			seen[c.Identity()] = true
+			add(c)
+		}
+	}
 	for host, answers := range r.reports() {
+		var found []health.Condition
 		for _, said := range answers {
-			for _, code := range reportedCodes {
-				if i := slices.IndexFunc(said.Problems, func(p *metapb.HostProblem) bool { return p.Code == code }); i >= 0 {
-					add(ConditionOf(host, said.Problems[i]))
+			for _, p := range said.Problems[:min(len(said.Problems), maxProblems)] {
+				if slices.Contains(reportedCodes, p.Code) {
+					found = append(found, ConditionOf(host, p))
 				}
 			}
 		}
+		slices.SortFunc(found, func(a, b health.Condition) int { return cmp.Compare(a.What, b.What) }) // so that the same one wins each time
+		for _, c := range found {
+			once(c)
+		}
 	}
+	for _, d := range r.failedStarts() {
+		once(ConditionOf(d.Host, &metapb.HostProblem{Code: ServiceDown, Subject: d.Kind, What: d.StartError,
+			Advice: "fix the cause, and the service manager starts the daemon"}))
+	}
+}
+
+// failedStarts returns the daemons that have recently failed to start.
+func (r *Registry) failedStarts() (all []*metapb.Daemon) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	for _, a := range r.known {
+		if d := a.daemon; d.StartError != "" && (d.SilentUnix == 0 || time.Since(time.Unix(d.SilentUnix, 0)) < failedStartLasts) {
+			all = append(all, d)
+		}
+	}
+	return all
 }
 
 // ConditionOf returns the condition for a problem that a daemon has found on a host.
 func ConditionOf(host string, p *metapb.HostProblem) health.Condition {
 	c := health.Condition{Code: p.Code, Severity: health.Warning, Kind: health.Host, Object: host,
 		What: "{has|have} " + Literal(p.What), Advice: Literal(p.Advice)}
-	if p.Code == NBDCertificateInvalid { // as with a portal that is down, established connections are not affected
+	switch p.Code {
+	case NBDCertificateInvalid: // as with a portal that is down, established connections are not affected
 		c.Severity = health.Degraded
+	case ServiceDown:
+		c.Kind, c.Object, c.What = health.Service, host+":"+Literal(p.Subject), "{is|are} not running: "+Literal(p.What)
+	case budget.NearCode:
+		c.Kind, c.Object, c.What = health.Limit, host+":"+Literal(p.Subject), Literal(p.What)
 	}
 	return c
 }

@@ -86,6 +86,22 @@ func (m *Manager) serve(r record) *served {
 	return &served{record: r, socket: m.cfg.Server.Serve(l, vhost.Export{Name: r.Name, ReadOnly: r.ReadOnly, MemorySlots: r.MemorySlots, Open: open})}
 }
 
+// Retry creates the sockets that could not be created so far, and returns why one is still missing.
+func (m *Manager) Retry() (failure error) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	for _, e := range m.sorted() {
+		if e.err == nil || m.closed {
+			continue
+		}
+		again := m.serve(e.record)
+		if m.exports[e.Name] = again; again.err != nil && failure == nil {
+			failure = fmt.Errorf("cannot create the socket of export %s: %w", e.Name, again.err)
+		}
+	}
+	return failure
+}
+
 // open opens the volume of an export for a hypervisor, which then keeps its access while it runs.
 func (m *Manager) open(ctx context.Context, r record, client string) (block.Device, block.VolumeInfo, error) {
 	grants := grantsOf(m.cfg.Dir, r)
