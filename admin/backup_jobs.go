@@ -56,8 +56,8 @@ func (w backupWorker) openRegistered(ctx context.Context, name string, bandwidth
 	return openOrDecline(ctx, w.open, r.RepositoryOptions)
 }
 
-// openOrDecline opens a job's repository. If that fails or hangs, it leaves the job to another host,
-// which may have the mount or the route that this one lacks.
+// openOrDecline opens a job's repository. If that fails or hangs, it leaves the job to another
+// host, which may have the mount or the route that this one lacks.
 func openOrDecline(ctx context.Context, open func(context.Context, RepositoryOptions) (*Repository, error), o RepositoryOptions) (*Repository, error) {
 	if !worker.MayDecline(ctx) {
 		return open(ctx, o)

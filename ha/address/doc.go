@@ -49,8 +49,8 @@
 // A link can have a carrier and lead nowhere. So a host asks others in the subnet for their MAC
 // addresses all the time, as a bond's ARP monitor does: by ARP requests and neighbour
 // solicitations, which no firewall drops. It is isolated there if nobody answers
-// (Network.Isolated). Guests keep a bridge's carrier up and answer too, so a bridge is judged by its
-// uplinks (Network.Unplugged), and a neighbour counts only if the bridge has it behind one. An
+// (Network.Isolated). Guests keep a bridge's carrier up and answer too, so a bridge is judged by
+// its uplinks (Network.Unplugged), and a neighbour counts only if the bridge has it behind one. An
 // uplink is any port but a tap or veth device, or a veth device behind which a peer has answered.
 //
 // Goroutines: each Held has one. A Network has two that listen to other hosts, one that asks

@@ -147,8 +147,9 @@ func completeIPv4(packet []byte) []byte {
 // nothing.
 func tickle(c Connection) []byte { return emptySegment(c, flagACK) }
 
-// natTickle is a tickle for a client behind Linux's connection tracking, which does not translate an
-// acknowledgement outside the window. It lets a SYN-ACK pass, and the client answers (RFC 5961, 4.2).
+// natTickle is a tickle for a client behind Linux's connection tracking, which does not translate
+// an acknowledgement outside the window. It lets a SYN-ACK pass, and the client answers (RFC 5961,
+// 4.2).
 func natTickle(c Connection) []byte { return emptySegment(c, flagSYN|flagACK) }
 
 func emptySegment(c Connection, flags byte) []byte {

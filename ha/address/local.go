@@ -55,8 +55,8 @@ func (n *Network) abortWith(destroy func(*netlink.Socket) error, ip netip.Addr, 
 }
 
 // Reroute makes this host's sockets notice that an address has arrived. For an IPv6 address without
-// duplicate detection, the kernel leaves them their cached routes to the old owner. Adding any route
-// below those invalidates them.
+// duplicate detection, the kernel leaves them their cached routes to the old owner. Adding any
+// route below those invalidates them.
 func (n *Network) Reroute(ip netip.Addr) error {
 	if ip.Is4() {
 		return nil

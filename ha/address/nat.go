@@ -53,8 +53,8 @@ func (g *guestFlows) MatchConntrackFlow(flow *netlink.ConntrackFlow) bool {
 
 // resetNATGuests has the new owner of an address reset the guests behind this host's NAT. Their
 // connections were not translated while the address was local, so it can neither reach nor answer
-// them. The kernel translates them once it has forgotten them and the guest sends first. The tickles
-// are Ethernet frames, because an IP packet would be tracked as the first one.
+// them. The kernel translates them once it has forgotten them and the guest sends first. The
+// tickles are Ethernet frames, because an IP packet would be tracked as the first one.
 func (n *Network) resetNATGuests(ip netip.Addr, index int) {
 	if n.tracked == nil {
 		return

@@ -6,7 +6,8 @@ import (
 	"time"
 )
 
-// avoidTime is how long a host that has declined a job is the last choice for the others of its pool.
+// avoidTime is how long a host that has declined a job is the last choice for the others of its
+// pool.
 const avoidTime = time.Hour
 
 // poolHosts is what the leader knows about which hosts reach a pool.
@@ -63,8 +64,8 @@ func (d *Dispatcher) mayStart(w *workerState, p *plan, j *Job) bool {
 	return true
 }
 
-// mayDecline reports whether a worker's attempt can be left to other hosts. After all have declined,
-// one of them has to fail, so that the cause is recorded.
+// mayDecline reports whether a worker's attempt can be left to other hosts. After all have
+// declined, one of them has to fail, so that the cause is recorded.
 func (d *Dispatcher) mayDecline(w *workerState, p *plan, a *attempts) bool {
 	for _, other := range d.workers {
 		if other.runs(p.Name) && !other.lastResort && other.host != w.host && !(a.declined[w.host] && a.declined[other.host]) {

@@ -17,9 +17,9 @@ type declined struct{ error }
 
 func (d declined) Unwrap() error { return d.error }
 
-// Decline marks the error of a handler whose host cannot reach the job's repository or peer. Another
-// host then gets the job at once, and no failure is counted. Unless MayDecline, it returns err as it
-// is.
+// Decline marks the error of a handler whose host cannot reach the job's repository or peer.
+// Another host then gets the job at once, and no failure is counted. Unless MayDecline, it returns
+// err as it is.
 func Decline(ctx context.Context, err error) error {
 	if err == nil || !MayDecline(ctx) {
 		return err
