@@ -202,7 +202,8 @@ func (g *guestHost) readCommits() error {
 var (
 	// failure matches what systemd and the kernel log when a unit or a write fails. One may fail on
 	// a path of the LUN (sd), because multipath repeats it. udev's reads fail during an unmap.
-	failure = regexp.MustCompile(`.*(Failed with result|Failed unmounting|Dependency failed|ordering cycle|timed out\. |Timed out |EXT4-fs error|I/O error, dev (dm|nbd|nvme|vd).*WRITE).*`)
+	failure = regexp.MustCompile(`.*(Failed with result|Failed unmounting|Dependency failed|ordering cycle|` +
+		`timed out\. |Timed out |EXT4-fs error|I/O error, dev (dm|nbd|nvme|vd).*WRITE).*`)
 	// recovery matches what e2fsck and ext4 log after an unclean shutdown.
 	recovery = regexp.MustCompile(`.*(recovering journal|recovery complete).*`)
 )
