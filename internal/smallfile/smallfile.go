@@ -51,8 +51,8 @@ func ReadText(path string, limit int64) (string, error) {
 
 var lineEnds = strings.NewReplacer("\r\n", "\r\n", "\r", "\n")
 
-// Text is Decode for files of lines. A line that ends in CR alone gets LF instead, because the whole
-// file would otherwise be one line, and often a comment.
+// Text is Decode for files of lines. A line that ends in CR alone gets LF instead, because the
+// whole file would otherwise be one line, and often a comment.
 func Text(data []byte) string { return lineEnds.Replace(Decode(data)) }
 
 // Decode removes a byte order mark, and converts UTF-16 with such a mark, as Windows saves it, to

@@ -66,7 +66,8 @@ func (l *ploopLab) servers() (all []served) {
 	return all
 }
 
-// abort ends the FUSE connection. That of a dead server has ended, and another test may have its number.
+// abort ends the FUSE connection. That of a dead server has ended, and another test may have
+// its number.
 func (s served) abort() error {
 	if errors.Is(syscall.Kill(s.Server, 0), syscall.ESRCH) {
 		return nil

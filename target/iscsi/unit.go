@@ -118,7 +118,8 @@ func (s *Server) open(u *unit, name string) {
 // to be opened again later.
 func (s *Server) equip(ctx context.Context, u *unit, name string, dev block.Device, info block.VolumeInfo) error {
 	lu := scsi.NewLU(dev, info, scsi.Options{Removable: u.geometry.removable, BlockSize: u.geometry.block, PhysicalBlock: u.geometry.physical,
-		Reservations: &unitReservations{Reservations: s.cfg.Reservations, records: &s.records}, MayReserve: s.reservationGuard(u.volume, dev), Peers: s, Host: unitHost{s, u}})
+		Reservations: &unitReservations{Reservations: s.cfg.Reservations, records: &s.records},
+		MayReserve:   s.reservationGuard(u.volume, dev), Peers: s, Host: unitHost{s, u}})
 	err := lu.Err()
 	if err == nil {
 		err = s.convertRecords(ctx, name, contentOf(info))

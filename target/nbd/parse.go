@@ -119,8 +119,8 @@ func (c *conn) parse(h *header) (more bool, err error) {
 	return true, nil
 }
 
-// refuseRequest answers r with the refusal, after it has skipped the payload. It ends the connection
-// if the payload is too large for that.
+// refuseRequest answers r with the refusal, after it has skipped the payload. It ends the
+// connection if the payload is too large for that.
 func (c *conn) refuseRequest(r *request, refusal error) error {
 	r.Err = refusal
 	if c.awaitRefusals() && c.overdue() {
