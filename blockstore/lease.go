@@ -67,7 +67,7 @@ func (c *Client) renewLoop() {
 
 // renew renews all leases with one call, and hears how connections to chunk servers are protected.
 func (c *Client) renew() {
-	req := &metapb.RenewRequest{Client: c.me, Protection: new(c.guard.Mark())}
+	req := &metapb.RenewRequest{Client: c.me, Protection: new(c.guard.Mark()), Regained: c.regained()}
 	req.ForwardAddress, _ = c.forwardAddress.Load().(string)
 	held := c.held()
 	chunks, room := map[*Volume]uint64{}, maxUnreconciled

@@ -34,6 +34,7 @@ type link struct {
 	progressed    atomic.Bool   // a reply has shown, since the last check, that the server's disk works
 	unresponsive  atomic.Bool   // dead because it left calls without an answer in several sessions
 	absent        atomic.Bool   // the last dial has failed, so no call can wait for the server
+	regained      atomic.Bool   // the session follows an outage of the network path
 	redial        chan struct{} // asks for a dial now
 	shortSessions int           // consecutive sessions that ended soon, or in silence
 	wasSilent     bool          // the last session ended in silence: the next one has to pass a probe
@@ -114,7 +115,7 @@ func (l *link) retry() {
 // run keeps the link connected until the client closes.
 func (l *link) run(ctx context.Context) {
 	cluster, wait := l.awaitClusterID(ctx), time.Duration(0)
-	for ctx.Err() == nil {
+	for failures := 0; ctx.Err() == nil; {
 		s, err := l.dial(ctx, cluster)
 		l.absent.Store(err != nil)
 		if err == nil && l.wasSilent {
@@ -124,9 +125,10 @@ func (l *link) run(ctx context.Context) {
 			if l.become(linkDead) && ctx.Err() == nil {
 				l.c.log.Warn("chunk server unreachable", "server", l.id, "error", err)
 			}
-			wait = redialInterval
+			wait, failures = redialInterval, failures+1
 		} else {
-			wait = l.use(ctx, s)
+			l.regained.Store(failures >= outageDials)
+			wait, failures = l.use(ctx, s), 0
 		}
 		l.pause(ctx, wait)
 	}

@@ -3,6 +3,7 @@ package blockstore
 import (
 	"context"
 	"errors"
+	"slices"
 	"time"
 
 	"pstorage/cs/wire"
@@ -46,4 +47,25 @@ func (s *session) probe(ctx context.Context) error {
 	s.Close(err)
 	<-s.Closed()
 	return err
+}
+
+// After outageDials failed dials or probes, a session that lasts shows that the path was repaired.
+// The client reports that for a while, so that the leader need not wait for the end of a hold-down.
+const (
+	outageDials   = 3
+	regainedAfter = 10 * time.Second
+	regainedUntil = 30 * time.Second
+)
+
+// regained returns the servers for RenewRequest.Regained.
+func (c *Client) regained() (servers []uint32) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	for id, l := range c.links {
+		if s := l.conn.Load(); s != nil && l.regained.Load() && time.Since(s.since) >= regainedAfter && time.Since(s.since) < regainedUntil {
+			servers = append(servers, id)
+		}
+	}
+	slices.Sort(servers)
+	return servers
 }

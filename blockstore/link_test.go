@@ -37,6 +37,25 @@ func TestAServerThatTakesSessionsAndAnswersNothingIsDropped(t *testing.T) {
 	})
 }
 
+func TestARepairedPathIsReportedOnceItHasLasted(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		k := newCluster(3, testSize, 3, 2)
+		v := k.written(t, OpenOptions{})
+		defer k.end(v)
+		s := k.servers[1]
+		s.set(func() { s.narrow = true })
+		submit(v, blocktest.Write(0, make([]byte, 4096))).within(time.Minute)
+		time.Sleep(time.Minute)
+		s.set(func() { s.narrow = false })
+		for step, want := range []int{0, 1, 1, 0} {
+			time.Sleep(regainedAfter - time.Second)
+			if got := v.c.regained(); len(got) != want {
+				t.Errorf("step %d: the client reports the servers %v", step, got)
+			}
+		}
+	})
+}
+
 // A path that passes only small packets lets sessions start, pings pass, and the server talk to the
 // metadata servers. Each time the server is used again, writes would wait as long for it.
 func TestAServerThatOnlySmallPacketsReachHoldsUpWritersForLongOnlyOnce(t *testing.T) {

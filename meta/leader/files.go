@@ -223,6 +223,7 @@ func (l *Leader) Renew(ctx context.Context, in *metapb.RenewRequest) (*metapb.Re
 	l.writeCaches.note(in.Held, out)
 	l.partlyReconciled.note(in.Held, out.Lost)
 	l.sharing.noteRenewal(in, out)
+	l.sessions.Regained(in.Regained, in.Client.Host)
 	l.daemons.Waited(time.Duration(in.Io.GetLatencyUs()) * time.Microsecond)
 	out.Protection = l.news(in)
 	return out, nil

@@ -3369,6 +3369,7 @@ type RenewRequest struct {
 	Io             *IO                    `protobuf:"bytes,90,opt,name=io,proto3" json:"io,omitempty"`                                                // of the client as a whole, with what it reads without a lease; absent: it measures nothing
 	ForwardAddress string                 `protobuf:"bytes,320,opt,name=forward_address,json=forwardAddress,proto3" json:"forward_address,omitempty"` // HOST:PORT at which it accepts forwarded requests
 	Forwarded      []*Forwarded           `protobuf:"bytes,321,rep,name=forwarded,proto3" json:"forwarded,omitempty"`                                 // files for which it still forwards requests; such a call renews and reports nothing else
+	Regained       []uint32               `protobuf:"varint,895,rep,packed,name=regained,proto3" json:"regained,omitempty"`                           // chunk servers that it could not reach, and has lately reached without interruption
 	unknownFields  protoimpl.UnknownFields
 	sizeCache      protoimpl.SizeCache
 }
@@ -3441,6 +3442,13 @@ func (x *RenewRequest) GetForwardAddress() string {
 func (x *RenewRequest) GetForwarded() []*Forwarded {
 	if x != nil {
 		return x.Forwarded
+	}
+	return nil
+}
+
+func (x *RenewRequest) GetRegained() []uint32 {
+	if x != nil {
+		return x.Regained
 	}
 	return nil
 }
@@ -15082,7 +15090,7 @@ const file_meta_metapb_meta_proto_rawDesc = "" +
 	"\f_attachmentsB\x0e\n" +
 	"\f_write_cacheB\n" +
 	"\n" +
-	"\b_promise\"\xac\x02\n" +
+	"\b_promise\"\xc9\x02\n" +
 	"\fRenewRequest\x120\n" +
 	"\x06client\x18\x01 \x01(\v2\x18.pstorage.meta.v1.ClientR\x06client\x12*\n" +
 	"\x04held\x18\x02 \x03(\v2\x16.pstorage.meta.v1.HeldR\x04held\x12#\n" +
@@ -15091,7 +15099,8 @@ const file_meta_metapb_meta_proto_rawDesc = "" +
 	"protection\x88\x01\x01\x12$\n" +
 	"\x02io\x18Z \x01(\v2\x14.pstorage.meta.v1.IOR\x02io\x12(\n" +
 	"\x0fforward_address\x18\xc0\x02 \x01(\tR\x0eforwardAddress\x12:\n" +
-	"\tforwarded\x18\xc1\x02 \x03(\v2\x1b.pstorage.meta.v1.ForwardedR\tforwardedB\r\n" +
+	"\tforwarded\x18\xc1\x02 \x03(\v2\x1b.pstorage.meta.v1.ForwardedR\tforwarded\x12\x1b\n" +
+	"\bregained\x18\xff\x06 \x03(\rR\bregainedB\r\n" +
 	"\v_protection\"\xb2\x02\n" +
 	"\n" +
 	"RenewReply\x12\x19\n" +

@@ -77,11 +77,9 @@ func (s *site) events() []event {
 // directCable pulls the cable between a host and the next one, which both still reach the third.
 func (s *site) directCable(name string, from, owner int) event {
 	pull := func(leader *machine) (func() error, error) {
-		a, b := s.after(leader, from), s.after(leader, from+1)
-		c := a.Cables()[slices.IndexFunc(a.Cables(), func(c hosts.Cable) bool { return c.Peer == b.Host })]
-		return func() error { // as the manual says, restarts end the servers' exclusion from writes
-			return errors.Join(c.Plug(), a.restartChunkServers(s.ctx), b.restartChunkServers(s.ctx))
-		}, c.Pull()
+		all := s.after(leader, from).Cables()
+		c := all[slices.IndexFunc(all, func(c hosts.Cable) bool { return c.Peer == s.after(leader, from+1).Host })]
+		return c.Plug, c.Pull()
 	}
 	// The cluster reacts to such a fault in several steps, which 500 requests outlast.
 	return event{name: "pulled cable, " + name, owner: owner, witness: from, fault: true, requests: 500, begin: pull}

@@ -93,34 +93,16 @@ func (m *machine) start(ctx context.Context, command, dir string) error {
 	return err
 }
 
-// stop stops the daemon of a directory in order.
-func (m *machine) stop(ctx context.Context, dir string) error {
-	pid, _ := lockfile.Held(filepath.Join(dir, host.LockName))
-	if pid == 0 {
-		return fmt.Errorf("the daemon of %s is not running", dir)
-	}
-	if _, err := m.exec(ctx, "sh", "-c", `kill "$0"`, strconv.Itoa(pid)); err != nil {
-		return err
-	}
-	return awaitEnd(ctx, dir)
-}
-
-// restartChunkServers restarts them one at a time.
-func (m *machine) restartChunkServers(ctx context.Context) error {
-	all, err := m.daemons()
-	for _, d := range all {
-		if d[0] == "csd" {
-			err = errors.Join(err, m.stop(ctx, d[1]), m.start(ctx, d[0], d[1]))
-		}
-	}
-	return err
-}
-
-// shutDown stops the daemons, and turns the machine off.
+// shutDown stops the daemons in order, and turns the machine off.
 func (m *machine) shutDown(ctx context.Context) error {
 	all, err := m.daemons()
 	for _, d := range all {
-		err = errors.Join(err, m.stop(ctx, d[1]))
+		pid, _ := lockfile.Held(filepath.Join(d[1], host.LockName))
+		if pid == 0 {
+			return fmt.Errorf("%s of %s is not running", d[0], m.name)
+		}
+		_, failure := m.exec(ctx, "sh", "-c", `kill "$0"`, strconv.Itoa(pid))
+		err = errors.Join(err, failure, awaitEnd(ctx, d[1]))
 	}
 	return errors.Join(err, m.powerOff(ctx))
 }

@@ -117,6 +117,27 @@ func TestAStragglerIsExcludedUnlessItIsBusyOrNeeded(t *testing.T) {
 	})
 }
 
+func TestAServerIsUsedAgainOnceItsClientReachesIt(t *testing.T) {
+	play(t, func(t *testing.T, c *scene) {
+		regain := func() bool {
+			time.Sleep(time.Second)
+			if _, err := c.Leader().Renew(t.Context(), &metapb.RenewRequest{Client: c.v.ID, Regained: []uint32{c.s[2].ID}}); err != nil {
+				t.Fatal(err)
+			}
+			time.Sleep(time.Minute)
+			return c.whole(0, 1, 2)
+		}
+		c.flaps(t, 2, time.Minute)
+		ends := 0
+		for ; ends < 10 && regain(); ends++ {
+			c.complain(t, 2)
+		}
+		if ends != 4 {
+			t.Errorf("a path that keeps failing has ended %d hold-downs", ends)
+		}
+	})
+}
+
 func TestAServerThatIsRestartedIsTriedAtOnce(t *testing.T) {
 	play(t, func(t *testing.T, c *scene) {
 		c.flaps(t, 2, 10*time.Minute)

@@ -22,6 +22,8 @@ const (
 	// recentContact: a complaint counts only if the leader has heard of the server within this time.
 	// If it has not, the server is away, and no network is at fault.
 	recentContact = 2500 * time.Millisecond
+	// maxEarlyEnds limits how often a path that keeps failing and returning can end a hold-down.
+	maxEarlyEnds = 4
 )
 
 // Here names the leading metadata server in the list of clients that complain.
@@ -34,7 +36,8 @@ type HoldDown struct {
 	Times  int       // it was held down so often
 	Client string    // the host that has complained last, or Here
 
-	process uint64 // incarnation; a new process gets replicas at once
+	process   uint64 // incarnation; a new process gets replicas at once
+	earlyEnds int
 }
 
 func (h *HoldDown) length() time.Duration {
@@ -89,6 +92,23 @@ func (r *Registry) holdDown(server uint32, client string, first int) {
 	h.Times = max(h.Times+1, first)
 	h.Until, h.Client, h.process = now.Add(h.length()), client, s.Incarnation
 	r.log.Warn("chunk server is not responding to clients; suspending placement on it", "server", server, "client", client, "times", h.Times, "for", h.length())
+}
+
+// Regained ends the hold-downs that a client has caused, because its path to those servers was
+// down and works again.
+func (r *Registry) Regained(servers []uint32, client string) {
+	if len(servers) == 0 {
+		return
+	}
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	for _, server := range servers {
+		h, now := r.holds.servers[server], time.Now()
+		if h != nil && h.Client == client && now.Before(h.Until) && h.earlyEnds < maxEarlyEnds {
+			h.Until, h.earlyEnds = now, h.earlyEnds+1
+			r.log.Info("chunk server is reachable again; resuming placement on it", "server", server, "client", client)
+		}
+	}
 }
 
 // complain records a complaint and removes old ones. Called with mu held.
