@@ -21,12 +21,14 @@ var formatPackages = []string{"backup/repo", "backup/stream", "blockstore/cache"
 var formatTest = regexp.MustCompile(`Format|Golden|NeverChange|AreStable|StaysReadable`)
 
 // arm64 is the tier that runs under qemu-user. In its second stage, only the pstorage binary is
-// emulated. It opens clusters that 0.5 wrote on amd64, and takes turns with a native binary.
+// emulated. It takes turns with a native binary, and opens a cluster that 0.4 wrote on amd64. The
+// tests of later clusters make it start itself, which fails unless binfmt_misc is set up.
 var arm64 = []stage{
 	{name: "arm64-formats", build: arm64Build, packages: func(dir string) bool { return slices.Contains(formatPackages, dir) },
 		tests: func(t test) bool { return formatTest.MatchString(t.name) }},
 	{name: "arm64-daemons", daemons: true, product: &arm64Build, packages: under("itest/smoke", "itest/e2e/upgrade"),
-		flags: []string{"-test.run=" + pattern([]string{"TestNBDAndISCSIShareDataThatSurvivesACrash", "TestClustersOfTheReleaseOpen/" + releases.Commits["0.5"]})}},
+		flags: []string{"-test.run=" + pattern([]string{"TestNBDAndISCSIShareDataThatSurvivesACrash",
+			"TestClustersOfTheReleaseOpen/" + releases.Commits["0.4"] + "/packed"})}},
 }
 
 // findEmulator fails if the build's programs cannot run here.
