@@ -96,7 +96,7 @@ func (s *Sim) chooseCasualties(r *rand.Rand) *casualties {
 }
 
 // survivesWithout reports whether the other servers have a usable replica of every chunk, and
-// enough shards of every pack.
+// enough shards of every pack. The leader may remove any surplus replica before it notices a fault.
 func (s *Sim) survivesWithout(servers []*chunkServer) bool {
 	inCore := func(held []holding) int {
 		return len(slices.DeleteFunc(slices.Clone(held), func(h holding) bool {
@@ -108,6 +108,9 @@ func (s *Sim) survivesWithout(servers []*chunkServer) bool {
 	for k, held := range s.observe().replicas {
 		survives = survives && inCore(held) > 0
 		s.view(func(v *fsm.View) {
+			if norm := int(v.Node(k.File).GetOwn().GetNorm()); norm > 0 { // an encoding raises it only for a while
+				survives = survives && inCore(held) > len(held)-norm
+			}
 			for _, p := range v.Packs().Of(k) {
 				held, _ := packShards(p, shards)
 				survives = survives && inCore(held) >= len(p.Shards)-int(p.Identity.Parity)
