@@ -23,6 +23,7 @@ func Trials(env *trial.Env) []trial.Trial {
 		{Name: "guest-failover-reservations", Run: j.guestFailoverReservations},
 		{Name: "guest-failover-mount", Run: j.guestFailoverMount},
 		{Name: "alua", Run: j.alua},
+		{Name: "guest-bond", Run: j.guestBond},
 		{Name: "guest-map", Run: j.guestMap},
 	}
 }

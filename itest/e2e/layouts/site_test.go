@@ -54,7 +54,7 @@ func (s *site) run(m *machine, args ...string) string {
 
 func (s *site) await(check func() error) {
 	s.t.Helper()
-	s.must(eventually.Within(s.ctx, patience, eventually.Adaptive, func(context.Context) error { return check() }))
+	s.must(eventually.Within(s.ctx, patience, checkPause, func(context.Context) error { return check() }))
 }
 
 func newSite(t *testing.T, layout hosts.Layout) *site {

@@ -21,8 +21,7 @@ const (
 	// blocks is how many a writer has to itself. It writes them in turn.
 	blocks = 4096
 	// steady is how many requests must complete before I/O counts as working.
-	steady       = 10
-	requestPause = 20 * time.Millisecond
+	steady = 10
 )
 
 // disk is a connection to a volume.
@@ -34,6 +33,9 @@ type disk interface {
 
 // errRetry marks a failure that the client's driver hides from its applications.
 var errRetry = errors.New("the driver tries again")
+
+// An emulated machine needs longer pauses between requests and between checks.
+var requestPause, checkPause time.Duration = 20 * time.Millisecond, eventually.Adaptive
 
 // writer is a client that writes blocks and reads them back, one at a time.
 type writer struct {

@@ -69,7 +69,7 @@ func (l Layout) New(n int) (_ *Net, err error) {
 		return nil, fmt.Errorf("%d hosts: must be 1 to %d", n, l.maxHosts)
 	}
 	for _, program := range []string{"nsenter", "ip", "nft", "tc"} {
-		if _, err := exec.LookPath(program); err != nil {
+		if _, err := exec.LookPath(program); err != nil && (program != "nft" || !l.noFilter) {
 			return nil, fmt.Errorf("%w: %w", ErrUnable, err)
 		}
 	}
@@ -88,8 +88,10 @@ func (l Layout) New(n int) (_ *Net, err error) {
 	if err := net.hub.run("ip", "link", "set", "hub", "up"); err != nil {
 		return nil, err
 	}
-	if err := net.hub.run("nft", "add table bridge cut; add chain bridge cut c { type filter hook forward priority 0; }"); err != nil {
-		return nil, err
+	if !l.noFilter {
+		if err := net.hub.run("nft", "add table bridge cut; add chain bridge cut c { type filter hook forward priority 0; }"); err != nil {
+			return nil, err
+		}
 	}
 	for i := range n {
 		h, err := net.newHost(i)

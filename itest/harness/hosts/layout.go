@@ -17,6 +17,7 @@ type Layout struct {
 	Ambiguous bool
 
 	maxHosts int
+	noFilter bool              // its switch needs no nftables
 	wire     func(*Host) error // creates a host's cards, and lists its addresses and routes
 	client   func(c, beside *Host) error
 }
