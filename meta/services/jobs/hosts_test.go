@@ -105,3 +105,12 @@ func TestTheLastResortWaitsUntilAllHostsHaveDeclined(t *testing.T) {
 		}
 	})
 }
+
+func TestAJobWithoutAttemptsNeedsTheLastResortOnlyWithoutWorkers(t *testing.T) {
+	d := New(nil)
+	d.Add(Kind{Name: "merge"})
+	d.began = time.Now().Add(-lastResortDelay)
+	if !d.NeedsLastResort("merge", "new") {
+		t.Error("the job waits although there is no worker")
+	}
+}

@@ -1,6 +1,7 @@
 package jobs
 
 import (
+	"cmp"
 	"slices"
 	"time"
 )
@@ -20,8 +21,8 @@ type localJob struct {
 func (d *Dispatcher) NeedsLastResort(kind, key string) bool {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	a := d.jobs[jobID{kind, key}]
-	if a != nil && a.Running {
+	a := cmp.Or(d.jobs[jobID{kind, key}], &attempts{})
+	if a.Running {
 		return false
 	}
 	return slices.ContainsFunc(d.kinds, func(p *plan) bool { return p.Name == kind && d.needsLastResort(p, a) })
