@@ -73,7 +73,7 @@ func NewHA(reply *hapb.StatusReply, cluster, this string) HA {
 	leader, names := HostOf(reply.GetLeader()), map[string]string{}
 	for _, n := range reply.GetNodes() {
 		node := NewHANode(n)
-		node.This, node.Deciding = n.GetId() == this, node.Address != "" && node.Address == leader
+		node.This, node.Deciding = n.GetId() == this, leader != "" && hasAddress(n, leader)
 		names[n.GetId()] = node.Name
 		view.Nodes = append(view.Nodes, node)
 	}
@@ -85,6 +85,14 @@ func NewHA(reply *hapb.StatusReply, cluster, this string) HA {
 	slices.SortFunc(view.Nodes, func(a, b HANode) int { return cmp.Or(cmp.Compare(a.Name, b.Name), cmp.Compare(a.ID, b.ID)) })
 	slices.SortFunc(view.Resources, func(a, b HAResource) int { return cmp.Compare(a.Name, b.Name) })
 	return view
+}
+
+// hasAddress reports whether a node has an IP address. It need not connect from the address on which
+// its servers listen.
+func hasAddress(n *hapb.Node, ip string) bool {
+	return HostOf(n.GetAddress()) == ip || slices.ContainsFunc(n.GetLinks().GetLinks(), func(l *hapb.Link) bool {
+		return slices.ContainsFunc(l.GetNetworks(), func(prefix string) bool { return strings.HasPrefix(prefix, ip+"/") })
+	})
 }
 
 // NewHANode converts a node to its view.
