@@ -5,12 +5,12 @@ import (
 	"strings"
 )
 
-const fstab = "/etc/fstab"
+const mountSources = "/etc/fstab and the mount units"
 
 // GenerateLateServer writes a drop-in to a generator's directory, by which the front ends do not
 // wait for the chunk server in serverDir. It replaces the template's drop-in of the same name.
 func GenerateLateServer(dir, serverDir string) error {
-	return writeFile(filepath.Join(dir, ChunkServer(serverDir)+".d", "order.conf"), fstab, "# This server is on a network file system.\n")
+	return writeFile(filepath.Join(dir, ChunkServer(serverDir)+".d", "order.conf"), mountSources, "# This server is on a network file system.\n")
 }
 
 // GenerateMetadataMounts writes a drop-in to a generator's directory, by which the metadata server
@@ -24,5 +24,5 @@ func GenerateMetadataMounts(dir string, mounts []string) error {
 	for _, mount := range mounts {
 		text.WriteString("After=" + escapePath(mount) + ".mount\n")
 	}
-	return writeFile(filepath.Join(dir, MetadataServer+".d", "02-pstorage-mounts.conf"), fstab, text.String())
+	return writeFile(filepath.Join(dir, MetadataServer+".d", "02-pstorage-mounts.conf"), mountSources, text.String())
 }

@@ -45,6 +45,8 @@ func TestAHostStopsItsClientsBeforeItsServers(t *testing.T) {
 			mapping: "srv.mount blk-availability.service" + guests, mount: "srv.mount" + guests}},
 		{"with servers on network disks", "", map[string]string{
 			"san.mount": "pstorage-csd@san-cs.service", "nfs.mount": "pstorage-csd@nfs-cs.service"}},
+		{"with servers on disks that follow the initiator", "open-iscsi.service", map[string]string{
+			"unit.mount": "pstorage-csd@unit-cs.service", "after.mount": "pstorage-csd@after-cs.service"}},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			graph := bootGraph(t, strings.Join([]string{mds, "pstorage-csd.service", frontEnds, c.enabled}, " "))
@@ -110,11 +112,13 @@ func installHost(t *testing.T, enabled string) string {
 LABEL=b /srv ext4 _netdev,nofail
 LABEL=c /san ext4 _netdev
 server:/ /nfs nfs4 defaults
+LABEL=d /after ext4 nofail,x-systemd.requires=open-iscsi.service
 `
 	files := map[string]string{
 		"etc/fstab":                                fstab,
 		"etc/pstorage/daemons.env":                 "CLUSTER=pcs1\n",
-		"etc/pstorage/clusters/pcs1/services.list": "mds 1 /local/mds\ncs 1025 /local/cs\ncs 1026 /san/cs\ncs 1027 /nfs/cs\n",
+		"etc/pstorage/clusters/pcs1/services.list": "mds 1 /local/mds\ncs 1025 /local/cs\ncs 1026 /san/cs\ncs 1027 /nfs/cs\ncs 1028 /unit/cs\ncs 1029 /after/cs\n",
+		"etc/systemd/system/unit.mount":            "[Mount]\nWhat=LABEL=e\nWhere=/unit\nOptions=noatime,_netdev\n",
 		"generated/host.target":                    "[Unit]\nWants=local-fs.target remote-fs.target " + enabled + "\n",
 	}
 	for name, order := range foreignUnits {
@@ -137,5 +141,5 @@ server:/ /nfs nfs4 defaults
 			t.Fatalf("%s: %v\n%s", line, err, out)
 		}
 	}
-	return generated + ":" + filepath.Join(root, "usr/lib/systemd/system")
+	return filepath.Join(root, "etc/systemd/system") + ":" + generated + ":" + filepath.Join(root, "usr/lib/systemd/system")
 }

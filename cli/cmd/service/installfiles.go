@@ -96,10 +96,11 @@ func runGenerator(_ context.Context, env *cmdutil.Env, args []string) error {
 // orderAgainstMounts adapts the order of the servers to the file systems that they are on. Network
 // file systems are mounted after the front ends have started, so nothing may wait for those.
 func orderAgainstMounts(env *cmdutil.Env, dir string, servers []systemd.Server) error {
-	table := provision.Fstab(env)
+	fstab, _ := provision.Fstab(env).Mounts() // systemd reports a table that cannot be read
+	mounts := systemd.Mounts{Root: env.Root(), Fstab: fstab}
 	var errs []error
 	for _, s := range servers {
-		if _, network, _ := table.Above(s.Dir); network { // systemd reports a table that cannot be read
+		if _, late := mounts.Above(s.Dir); late {
 			errs = append(errs, systemd.GenerateLateServer(dir, s.Dir))
 		}
 	}
@@ -109,8 +110,8 @@ func orderAgainstMounts(env *cmdutil.Env, dir string, servers []systemd.Server) 
 	}
 	services, _ := host.ReadServices(discovery.Paths(env.Root(), settings.Get("CLUSTER"))) // ChunkServerUnits has reported it
 	for _, s := range services {
-		if mounts, network, _ := table.Above(s.Dir); s.Kind == "mds" && !network {
-			errs = append(errs, systemd.GenerateMetadataMounts(dir, mounts))
+		if points, late := mounts.Above(s.Dir); s.Kind == "mds" && !late {
+			errs = append(errs, systemd.GenerateMetadataMounts(dir, points))
 		}
 	}
 	return errors.Join(errs...)
