@@ -59,7 +59,7 @@ func TestOnlyAnotherProgramAtASharedPortIsAProblem(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer socket.Close()
-	holder := exec.CommandContext(t.Context(), "sh", "-c", "echo; read line", "mdsd")
+	holder := exec.CommandContext(t.Context(), "/bin/sh", "-c", "echo; read line", "mdsd")
 	holder.ExtraFiles = []*os.File{socket}
 	in, _ := holder.StdinPipe()
 	out, _ := holder.StdoutPipe()
