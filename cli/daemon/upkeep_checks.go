@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/prometheus/procfs"
+	"github.com/vishvananda/netlink"
 	"golang.org/x/sys/unix"
 
 	"pstorage/admin/report"
@@ -133,19 +134,18 @@ func (s *siblings) filter(results ...error) error {
 }
 
 // listensAt reports whether a process with one of the commands listens at an address. What cannot
-// be read in /proc counts as no.
+// be read counts as no.
 func listensAt(at *net.TCPAddr, commands []string) bool {
-	const listening = 0x0a
 	proc, err := procfs.NewDefaultFS()
 	if err != nil {
 		return false
 	}
-	v4, _ := proc.NetTCP()
-	v6, _ := proc.NetTCP6()
+	v4, _ := netlink.SocketDiagTCP(unix.AF_INET)
+	v6, _ := netlink.SocketDiagTCP(unix.AF_INET6)
 	var sockets []string
 	for _, s := range slices.Concat(v4, v6) {
-		if s.St == listening && int(s.LocalPort) == at.Port && (s.LocalAddr.IsUnspecified() || s.LocalAddr.Equal(at.IP)) {
-			sockets = append(sockets, fmt.Sprintf("socket:[%d]", s.Inode))
+		if s.State == netlink.TCP_LISTEN && int(s.ID.SourcePort) == at.Port && (s.ID.Source.IsUnspecified() || s.ID.Source.Equal(at.IP)) {
+			sockets = append(sockets, fmt.Sprintf("socket:[%d]", s.INode))
 		}
 	}
 	all, _ := proc.AllProcs()
