@@ -97,7 +97,8 @@ func TestOnlyDataThatNoClusterNeedsIsErased(t *testing.T) {
 		err := open(slices.DeleteFunc(slices.Clone(everything), func(id string) bool { return id == c.override })...)
 		text := fmt.Sprint(open())
 		switch {
-		case c.override == "" && open() != nil, c.override != "" && err == nil, strings.Contains(text, "--erase"):
+		case c.override == "" && open() != nil, c.override != "" && err == nil,
+			strings.Count(text, "--erase") != strings.Count(text, "omit --erase"):
 			t.Errorf("%s: %s; with the other IDs: %v", name, text, err)
 		case c.override != "" && c.override != never && (open(c.override) != nil || !strings.HasSuffix(text, "--abandon "+c.override)):
 			t.Errorf("%s: %s; with its ID: %v", name, text, open(c.override))
