@@ -5,6 +5,7 @@ import (
 	"io"
 	"net/http"
 	"strings"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -86,7 +87,11 @@ func TestABucketThatIsNotMeantToLockRaisesNoWarning(t *testing.T) {
 	o := admin.RepositoryOptions{Name: "vault", Location: s3.Admin.Location(endpoint, "s3://"+s3.Bucket), Password: []byte("secret")}
 	ok(admin.InitRepository(ctx, o))
 	ok(c.Register(ctx, admin.Registration{RepositoryOptions: o}))
+	var probes atomic.Int32 // the server ignores this query, and sends the object
 	proxy.Inject(s3.Always(func(w http.ResponseWriter, r *http.Request, next http.Handler) {
+		if r.URL.Query().Has("retention") {
+			probes.Add(1)
+		}
 		if r.URL.Query().Has("object-lock") {
 			s3.Denied(w, r, next)
 		} else {
@@ -95,6 +100,9 @@ func TestABucketThatIsNotMeantToLockRaisesNoWarning(t *testing.T) {
 	}))
 	spec := ok(proto.Marshal(&metapb.VerifyJob{Repository: "vault", RenewLocks: true, PlannedUnix: time.Now().Unix()}))
 	check(c.BackupHandlers(admin.OpenRepository)[backups.VerifyJobs].Run(ctx, spec, func(int64, int64) {}))
+	if n := probes.Load(); n != 1 {
+		t.Errorf("%d requests for the lock of an object, want 1", n)
+	}
 	for _, silenced := range []bool{false, true} {
 		r := ok(c.Registration(ctx, "vault"))
 		r.NoObjectLock = silenced

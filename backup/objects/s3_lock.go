@@ -59,6 +59,9 @@ func IsLocked(ctx context.Context, s Store, key string) bool {
 	var end *time.Time
 	err := b.retry(ctx, func(client minio.Core) (_ bool, err error) {
 		_, end, err = client.GetObjectRetention(ctx, b.name, b.prefix+key, "")
+		if isMalformed(err) { // a server without the feature sends the object
+			return false, nil
+		}
 		return false, err
 	})
 	return err == nil && end != nil && end.After(time.Now())
@@ -82,7 +85,8 @@ func (l *Locker) readDefault(ctx context.Context, client minio.Core) error {
 
 func isMalformed(err error) bool {
 	_, unexpected := errors.AsType[xml.UnmarshalError](err)
-	return unexpected || err == io.EOF
+	_, invalid := errors.AsType[*xml.SyntaxError](err)
+	return unexpected || invalid || err == io.EOF
 }
 
 // Period returns how long the bucket locks a new object.
