@@ -11,8 +11,7 @@ import (
 
 	"pstorage/admin"
 	"pstorage/itest/harness/releases"
-	//lint:ignore SA1019 programs of 0.3 import this path
-	"pstorage/meta/jobs/worker"
+	"pstorage/meta/jobs/worker" // programs of 0.3 import this path
 )
 
 // The packages that docs/reference/library.md promises to other programs.
