@@ -172,14 +172,14 @@ func warnOfUnsynchronizedClock(env *cmdutil.Env) {
 }
 
 // checkHostID detects a host that was cloned from another one. The two would count as one failure
-// domain. ip is this host's address.
-func checkHostID(ctx context.Context, env *cmdutil.Env, ip string) error {
+// domain. ips are this host's addresses.
+func checkHostID(ctx context.Context, env *cmdutil.Env, ips ...string) error {
 	name, nameErr := host.MachineName(env)
 	own, ownErr := host.ReadServices(env.Layout())
 	all, err := env.Admin().ChunkServers(ctx)
 	for _, s := range all {
 		there, _, _ := net.SplitHostPort(s.Address)
-		isOwn := there == ip || slices.ContainsFunc(own, func(o host.Service) bool { return o.Kind == "cs" && o.ID == uint64(s.ID) })
+		isOwn := slices.Contains(ips, there) || slices.ContainsFunc(own, func(o host.Service) bool { return o.Kind == "cs" && o.ID == uint64(s.ID) })
 		if s.Host == name && s.Status == "active" && !isOwn {
 			return failed("the host at %s also has the ID %s; write a unique name to %s", there, name, env.Layout().HostID())
 		}

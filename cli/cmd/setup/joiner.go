@@ -34,6 +34,7 @@ type joiner struct {
 	mds           *metadataServer
 	hasDisks      bool   // the host has or gets chunk servers
 	server        string // a metadata server that the host reaches
+	source        string // the IP address from which it reaches that server
 	address       string // the host's own, with the port for a metadata server
 	old           predecessor
 	superfluous   bool // the cluster has turned out to have enough metadata servers
@@ -173,7 +174,7 @@ func (j *joiner) checkNetwork(ctx context.Context) error {
 		return err
 	}
 	defer conn.Close()
-	j.server = conn.RemoteAddr().String()
+	j.server, j.source = conn.RemoteAddr().String(), conn.LocalAddr().(*net.TCPAddr).IP.String()
 	if err := j.chooseAddress(ctx, false); err != nil || j.skipChecks {
 		return err
 	}
@@ -203,7 +204,7 @@ func (j *joiner) checkHost(ctx context.Context) error {
 // checkAgainstCluster has the checks that need a certificate.
 func (j *joiner) checkAgainstCluster(ctx context.Context) error {
 	ip, _, _ := net.SplitHostPort(j.address) // it was checked
-	err := errors.Join(checkClock(ctx, j.env), checkHostID(ctx, j.env, ip), checkIdentity(ctx, j.env))
+	err := errors.Join(checkClock(ctx, j.env), checkHostID(ctx, j.env, ip, j.source), checkIdentity(ctx, j.env))
 	if err == nil && j.hasDisks {
 		err = checkDataPorts(ctx, j.env, len(j.disks) > 0)
 	}
