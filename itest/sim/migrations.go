@@ -25,8 +25,13 @@ func (p *process) share(v *volume, timeout time.Duration) (*user, error) {
 	s, name := p.host.s, p.host.name
 	if p.node == nil {
 		p.node = forward.New(forward.Config{Client: p.store, Logger: s.trace.logger(name), LeftOut: s.options.LeftOut,
-			Listen: func() (net.Listener, error) { return s.net.listen(name + ":7000") },
-			Dial:   func(ctx context.Context, address string) (net.Conn, error) { return s.net.dial(ctx, name, address) }})
+			Listen: func() (net.Listener, error) {
+				if isClosed(p.done) {
+					return nil, errKilled
+				}
+				return s.net.listen(name + ":7000")
+			},
+			Dial: func(ctx context.Context, address string) (net.Conn, error) { return s.net.dial(ctx, name, address) }})
 	}
 	ctx, cancel := context.WithTimeout(context.Background(), timeout)
 	defer cancel()
