@@ -58,7 +58,7 @@ var (
 	// ErrUnknownExport: nothing is exported under the name.
 	ErrUnknownExport = reason.New(codes.NotFound, "UNKNOWN_EXPORT", "no such export")
 	// ErrNotBlocked: an NBD client has no stale claim under an export name.
-	ErrNotBlocked = reason.New(codes.NotFound, "NOT_BLOCKED", "the client is not blocked, because it has no claim to earlier data of that name")
+	ErrNotBlocked = reason.New(codes.NotFound, "NOT_BLOCKED", "no refusal is on record, and the client has no claim to earlier data of that name")
 	// ErrUnknownNode: no machine with the id has joined, or it was forgotten after it was revoked.
 	ErrUnknownNode = reason.New(codes.NotFound, "UNKNOWN_NODE", "no such node")
 	// ErrUnknownResource: no resource of high availability has the name.
