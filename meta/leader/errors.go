@@ -77,7 +77,7 @@ func Status(err error) error {
 		return detailed(codes.Unavailable, err, durationpb.New(retryAfter))
 	case s != nil:
 		return s.Err()
-	case errors.Is(err, context.DeadlineExceeded), errors.Is(err, context.Canceled):
+	case errors.Is(err, context.DeadlineExceeded), errors.Is(err, context.Canceled) && !errors.Is(err, ErrDeposed):
 		return status.FromContextError(err).Err()
 	}
 	// After ErrBroken, as after ErrDeposed, the other servers may have applied the change.

@@ -56,6 +56,8 @@ package leader
 
 import (
 	"context"
+	"errors"
+	"fmt"
 	"log/slog"
 
 	"github.com/prometheus/client_golang/prometheus"
@@ -265,6 +267,9 @@ func (l *Leader) Verify(ctx context.Context) error { return l.consensus.Verify(c
 // Propose commits a command in this leader's term.
 func (l *Leader) Propose(ctx context.Context, c *fsmpb.Command) (any, error) {
 	result, err := l.consensus.Propose(ctx, c)
+	if errors.Is(err, context.Canceled) && l.alive.Err() != nil { // so that a client who waits for it asks the next leader
+		return nil, fmt.Errorf("%w: %w", ErrDeposed, err)
+	}
 	l.quotaRefusals.note(err)
 	return result, err
 }
