@@ -160,6 +160,7 @@ var more = map[string]func(*stage){"R7lease": tooEarly, "R14 and all votes": for
 	"failover, and the holder leaves":         pathFailure{after: 4 * time.Second, holderLeaves: true}.run,
 	"failover by name, and the holder leaves": pathFailure{replaces: true, holderLeaves: true}.run,
 	"failover while the holder is dead":       failoverWithoutHolder,
+	"failover while the holder is stuck":      failoverFromStuckHolder,
 	"no failover":                             patientClient,
 	"failover after an old loss":              migratedAfterLoss,
 	"targets share an address":                sharedAddress, "nodes fail under a shared address": sharedAddressFails}

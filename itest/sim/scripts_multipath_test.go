@@ -3,6 +3,7 @@ package sim
 import (
 	"context"
 	"errors"
+	"slices"
 	"sync/atomic"
 	"time"
 
@@ -93,6 +94,29 @@ func failoverWithoutHolder(s *stage) {
 	s.history.fence(first.number)
 	second.does(second.writes(0, few...), second.flush)
 	s.net.freeze(first.p.host.name, false)
+	first.does(func() { <-c.result }, first.reads(0, few...))
+}
+
+// failoverFromStuckHolder: a write waits at a holder that reaches only the front end that forwarded
+// it. Its client silently fails over to a front end that gets the lease.
+func failoverFromStuckHolder(s *stage) {
+	v := s.volumes[0]
+	holder, first, second := s.attachedHost(v), s.attachedHost(v), s.attachedHost(v)
+	c := first.connects(0)
+	first.does(first.writes(0, few...), first.flush)
+	minority := []string{holder.p.host.name, first.p.host.name}
+	majority := slices.DeleteFunc(append(s.everybody(), second.p.host.name), func(name string) bool { return slices.Contains(minority, name) })
+	split := func(on bool) {
+		for _, name := range minority {
+			s.net.isolate(name, majority, true, true, on)
+		}
+	}
+	split(true)
+	first.sends(c)
+	time.Sleep(4 * time.Second)
+	s.history.fence(first.number)
+	second.does(second.writes(0, few...), second.flush)
+	split(false)
 	first.does(func() { <-c.result }, first.reads(0, few...))
 }
 

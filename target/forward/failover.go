@@ -131,7 +131,7 @@ func (l *link) needsReset() (abandoned bool) {
 		retry.Wake(l.busy)
 	}
 	for _, r := range l.sent {
-		if l.device.isAbandoned(r) {
+		if l.device.isAbandoned(r.Request) {
 			abandoned = true
 		} else if r.Op == block.CompareAndWrite {
 			return false

@@ -39,6 +39,33 @@ func TestADeviceJudgesWhatItHasMissedBetweenTwoHolders(t *testing.T) {
 	}
 }
 
+func TestTheHeartbeatsOfAHolderDoNotVouchForUnansweredRequests(t *testing.T) {
+	for name, x := range map[string]struct {
+		confirmed, waited time.Duration // in seconds
+		goodbye           bool
+		epoch             uint64
+		want              gap
+	}{
+		"the same holder orders them":  {waited: 60, epoch: 1, want: noGap},
+		"a short wait":                 {confirmed: 2, waited: 2, epoch: 2, want: missedNames},
+		"a prompt goodbye":             {waited: 2, goodbye: true, epoch: 2, want: noGap},
+		"a late goodbye":               {waited: 4, goodbye: true, epoch: 2, want: missedWrites},
+		"the holder is cut off":        {confirmed: 59, waited: 60, epoch: 2, want: missedHolder},
+		"both hosts are cut off":       {waited: 7, epoch: 2, want: missedWrites},
+		"this host is cut off as well": {confirmed: 5, waited: 60, epoch: 2, want: missedWrites},
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			sent := time.Now()
+			time.Sleep(x.waited * time.Second)
+			c := &contact{epoch: 1, lastHeard: time.Now(), confirmed: sent.Add(x.confirmed * time.Second), goodbye: x.goodbye}
+			c.leaveUnanswered(sent)
+			if got := c.resume(x.epoch); got != x.want {
+				t.Errorf("%s: gap %d, want %d", name, got, x.want)
+			}
+		})
+	}
+}
+
 func TestAConnectionToTheHolderIsReplacedThroughAForwarder(t *testing.T) {
 	c := start(t)
 	path := c.create(t, 1<<20, metapb.MultiAttachOn)

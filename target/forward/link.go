@@ -28,11 +28,18 @@ type link struct {
 	cancel     context.CancelFunc
 	done       chan struct{} // closed when its unanswered requests are back in the device's queue
 	welcomed   atomic.Bool
-	introduced names // the client connections that the holder knows; used by the writer
+	introduced names     // the client connections that the holder knows; used by the writer
+	resending  time.Time // when the queue's oldest request was first sent, if it was; used by the writer
 
 	mu   sync.Mutex
-	sent map[uint64]*block.Request
+	sent map[uint64]sentRequest
 	last uint64 // ID of the last request
+}
+
+// sentRequest is an unanswered request, and when it was first sent to this holder.
+type sentRequest struct {
+	*block.Request
+	at time.Time
 }
 
 // connect begins a session in the background, if the holder has an address.
@@ -41,7 +48,7 @@ func (d *device) connect(ctx context.Context, route *metapb.Route) *link {
 		return nil
 	}
 	ctx, cancel := context.WithCancel(ctx)
-	l := &link{device: d, route: route, cancel: cancel, busy: make(chan struct{}, 1), done: make(chan struct{}), sent: map[uint64]*block.Request{}}
+	l := &link{device: d, route: route, cancel: cancel, busy: make(chan struct{}, 1), done: make(chan struct{}), sent: map[uint64]sentRequest{}}
 	go func() {
 		defer close(l.done)
 		defer cancel()
@@ -103,7 +110,7 @@ func (l *link) run(ctx context.Context) error {
 	if err := l.greet(peer); err != nil {
 		return cmp.Or(ctx.Err(), err)
 	}
-	peer.heard = l.device.contact.hear
+	peer.heard, l.resending = l.device.contact.hear, l.device.contact.takeWaiting()
 	var others sync.WaitGroup
 	others.Go(func() { fail(l.write(ctx, peer)) })
 	others.Go(func() { fail(l.watchAbandoned(ctx)) })
@@ -190,11 +197,11 @@ func (l *link) heartbeat() *forwardpb.Request {
 	defer l.mu.Unlock()
 	m := &forwardpb.Request{}
 	for id, r := range l.sent {
-		if !block.Hurried(r) {
+		if !block.Hurried(r.Request) {
 			continue
 		}
 		m.Hurried = append(m.Hurried, id)
-		if r.Op == block.Read && block.Unwanted(r) {
+		if r.Op == block.Read && block.Unwanted(r.Request) {
 			m.Unwanted = append(m.Unwanted, id)
 		}
 	}
@@ -208,8 +215,12 @@ func (l *link) heartbeat() *forwardpb.Request {
 func (l *link) encodeQueue(peer *stream) error {
 	for len(peer.out) < ioSize {
 		r, err := l.device.next()
-		if r == nil {
+		if err != nil {
 			return err
+		}
+		if r == nil {
+			l.resending = time.Time{}
+			return nil
 		}
 		if l.device.isAbandoned(r) {
 			r.Err = block.ErrAbandoned
@@ -219,7 +230,7 @@ func (l *link) encodeQueue(peer *stream) error {
 		m := l.encode(r)
 		err = peer.add(m)
 		l.mu.Lock()
-		l.sent[m.Id] = r
+		l.sent[m.Id] = sentRequest{r, cmp.Or(l.resending, time.Now())}
 		l.mu.Unlock()
 		retry.Wake(l.busy)
 		if err != nil {
@@ -289,7 +300,7 @@ func (l *link) read(peer *stream) error {
 
 func (l *link) complete(m *forwardpb.Reply) error {
 	l.mu.Lock()
-	r := l.sent[m.Id]
+	r := l.sent[m.Id].Request
 	valid := r != nil && (r.Op != block.Read || m.Error != 0 || len(m.Data) == len(r.Data))
 	if valid {
 		delete(l.sent, m.Id)
@@ -321,12 +332,16 @@ func (l *link) complete(m *forwardpb.Reply) error {
 func (l *link) requeue(unstarted bool) {
 	var again, failed []*block.Request
 	for _, id := range slices.Sorted(maps.Keys(l.sent)) {
-		if r := l.sent[id]; r.Op == block.CompareAndWrite && !unstarted {
+		if r := l.sent[id].Request; r.Op == block.CompareAndWrite && !unstarted {
 			r.Err = fmt.Errorf("%s: the connection to the lease holder ended during a compare-and-write: %w", l.device.path, block.ErrIO)
 			failed = append(failed, r)
 		} else {
 			again = append(again, r)
+			l.device.contact.leaveUnanswered(l.sent[id].at)
 		}
+	}
+	if !l.resending.IsZero() {
+		l.device.contact.leaveUnanswered(l.resending)
 	}
 	l.device.mu.Lock()
 	l.device.queue = append(again, l.device.queue...)

@@ -62,6 +62,7 @@ type contact struct {
 	lastHeard time.Time
 	confirmed time.Time // when it last asked the leader, and that holder still had the lease
 	goodbye   bool
+	waiting   time.Time // when the oldest request that it has left unanswered was first sent
 }
 
 // hear is called when bytes arrive. After a long silence they may be old, and so prove nothing.
@@ -89,6 +90,27 @@ func (c *contact) confirm(epoch uint64, asked time.Time) {
 	}
 }
 
+// leaveUnanswered records that a session has ended with a request that was first sent at a time.
+// A prompt goodbye does not count, because no client has had a reason to give up by then.
+func (c *contact) leaveUnanswered(sent time.Time) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if c.goodbye && time.Since(sent) < minFailover {
+		return
+	}
+	if c.waiting.IsZero() || sent.Before(c.waiting) {
+		c.waiting = sent
+	}
+}
+
+// takeWaiting passes what leaveUnanswered has recorded to a new session with the same holder.
+func (c *contact) takeWaiting() (sent time.Time) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	sent, c.waiting = c.waiting, time.Time{}
+	return sent
+}
+
 // gap is what a device may have missed between two holders.
 type gap int
 
@@ -104,6 +126,9 @@ func (c *contact) resume(epoch uint64) gap {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	g := c.gapUntil(epoch)
+	if epoch != c.epoch {
+		g, c.waiting = max(g, c.gapOfRequests()), time.Time{}
+	}
 	c.epoch, c.lastHeard, c.confirmed, c.goodbye = epoch, time.Now(), time.Now(), false
 	return g
 }
@@ -123,4 +148,16 @@ func (c *contact) gapUntil(epoch uint64) gap {
 		return missedWrites
 	}
 	return missedNames
+}
+
+// gapOfRequests judges by the requests that the last holder has left unanswered. Its heartbeats
+// prove nothing about those: it may have reached neither the chunk servers nor the leader.
+func (c *contact) gapOfRequests() gap {
+	switch {
+	case c.waiting.IsZero() || time.Since(c.waiting) < minFailover:
+		return noGap
+	case c.confirmed.Sub(c.waiting) >= overdue && time.Since(c.confirmed) < maxTakeover:
+		return missedHolder
+	}
+	return missedWrites
 }
