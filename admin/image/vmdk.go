@@ -13,6 +13,8 @@ import (
 	"strconv"
 	"strings"
 	"unicode/utf8"
+
+	"pstorage/internal/smallfile"
 )
 
 // descriptorMark begins the text that describes a VMDK, in a file of its own or within the image.
@@ -177,7 +179,7 @@ func describe(file string) (d descriptor, err error) {
 // for a description, and follows the embedded description of an image without a capacity.
 func (c imageFile) descriptor() (d descriptor, err error) {
 	text, err := readSome(c, 0, int64(min(c.size, descriptionMost)))
-	apart := true
+	apart, typed := true, ""
 	switch {
 	case err != nil:
 		return d, err
@@ -186,11 +188,13 @@ func (c imageFile) descriptor() (d descriptor, err error) {
 	case bytes.HasPrefix(text, []byte("KDMV")):
 		apart = len(text) >= 20 && binary.LittleEndian.Uint64(text[12:]) == 0
 		_, text, err = c.embedded()
+		typed = string(text)
+	default:
+		typed = smallfile.Text(text)
 	}
-	original := string(bytes.TrimRight(text, "\x00"))
-	d = parseDescriptor(toUTF8(original))
+	d = parseDescriptor(toUTF8(strings.TrimRight(typed, "\x00")))
 	d.apart = apart
-	d.foreign = d.text != original && (apart || d.differs)
+	d.foreign = d.text != string(bytes.TrimRight(text, "\x00")) && (apart || d.differs)
 	return d, err
 }
 
@@ -241,7 +245,11 @@ func (known descriptors) checkFiles(d descriptor, file string, depth int) error 
 	case d.parent == "" || depth >= maxParents:
 		return fmt.Errorf("%s: %w", file, ErrParent)
 	}
-	_, err := known.load(filepath.Join(filepath.Dir(file), d.parent), depth+1)
+	parent, err := known.load(filepath.Join(filepath.Dir(file), d.parent), depth+1)
+	if err == nil && parent.id != "" && !d.isBasedOn(parent) {
+		return fmt.Errorf("%s: its parent %s is a different or modified disk (its CID is %q instead of %q); copy the right one there",
+			file, d.parent, parent.id, d.parentID)
+	}
 	return err
 }
 

@@ -44,6 +44,7 @@ func (d *descriptor) findParent(file string) error {
 	if !d.differs || name == d.parent {
 		return nil
 	}
+	name = spelling(filepath.Dir(file), name)
 	beside := filepath.Join(filepath.Dir(file), name)
 	parent, err := describe(beside)
 	switch {
@@ -53,12 +54,30 @@ func (d *descriptor) findParent(file string) error {
 		return fmt.Errorf("%s %w, %s; copy that image and its data files next to it", file, ErrElsewhere, d.parent)
 	case err != nil:
 		return fmt.Errorf("%s %w, %s: %w", file, ErrElsewhere, d.parent, err)
-	case parent.id == "" || !strings.EqualFold(strings.TrimLeft(parent.id, "0"), strings.TrimLeft(d.parentID, "0")):
+	case parent.id == "" || !d.isBasedOn(parent):
 		return fmt.Errorf("%s %w, %s, and %s is a different or modified disk (its CID is %q instead of %q); copy the right one there",
 			file, ErrElsewhere, d.parent, beside, parent.id, d.parentID)
 	}
 	d.parent, d.foreign = name, true
 	return nil
+}
+
+func (d descriptor) isBasedOn(parent descriptor) bool {
+	return strings.EqualFold(strings.TrimLeft(parent.id, "0"), strings.TrimLeft(d.parentID, "0"))
+}
+
+// spelling returns the name under which a directory has a file. Windows ignores case.
+func spelling(dir, name string) string {
+	entries, _ := os.ReadDir(dir) // the caller cannot open the file then
+	found := name
+	for _, e := range entries {
+		if e.Name() == name {
+			return name
+		} else if strings.EqualFold(e.Name(), name) {
+			found = e.Name()
+		}
+	}
+	return found
 }
 
 // staging is an image as the tool must see it.

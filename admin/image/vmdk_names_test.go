@@ -9,6 +9,7 @@ import (
 	"testing"
 
 	"golang.org/x/text/encoding/htmlindex"
+	"golang.org/x/text/encoding/unicode"
 )
 
 // vmdkLab is a working directory with the raw disk "raw".
@@ -76,6 +77,29 @@ func TestDescriptorsAreReadInTheirEncoding(t *testing.T) {
 	}
 }
 
+func TestDescriptorsAreReadAsEditorsSaveThem(t *testing.T) {
+	l := newVMDKLab(t)
+	const text = descriptorMark + "\nversion=1\nCID=1\nparentCID=ffffffff\ncreateType=\"monolithicFlat\"\nRW 2048 FLAT \"raw\" 0\n"
+	wide, err := unicode.UTF16(unicode.LittleEndian, unicode.UseBOM).NewEncoder().String(text)
+	l.must(err)
+	for name, saved := range map[string]string{"cr": strings.ReplaceAll(text, "\n", "\r"), "bom": "\ufeff" + text, "utf16": wide} {
+		l.write(name+".vmdk", []byte(saved))
+		if err := l.compare(name + ".vmdk"); err != nil {
+			t.Errorf("%s: %v", name, err)
+		}
+	}
+}
+
+func TestAModifiedParentIsRefusedBeforeTheConversion(t *testing.T) {
+	l := newVMDKLab(t)
+	tool(t, "create", "-q", "-f", "vmdk", "parent.vmdk", "1M")
+	tool(t, "create", "-q", "-f", "vmdk", "-b", "parent.vmdk", "-F", "vmdk", "clone.vmdk")
+	tool(t, "convert", "-f", "raw", "-O", "vmdk", "raw", "parent.vmdk")
+	if err := l.compare("clone.vmdk"); err == nil || !strings.Contains(err.Error(), "different or modified") {
+		t.Error(err)
+	}
+}
+
 func TestALinkedCloneFindsItsParentNextToIt(t *testing.T) {
 	for subformat, path := range map[string]string{"monolithicSparse": `C:\VMs\b`, "twoGbMaxExtentSparse": "/vmfs/1/b"} {
 		t.Run(subformat, func(t *testing.T) {
@@ -91,6 +115,8 @@ func TestALinkedCloneFindsItsParentNextToIt(t *testing.T) {
 				t.Errorf("beside another disk of that name: %v", err)
 			}
 			l.must(os.Rename(parent, "b"))
+			l.must(l.compare("clone.vmdk"))
+			l.must(os.Rename("b", "B"))
 			l.must(l.compare("clone.vmdk"))
 		})
 	}
