@@ -204,7 +204,7 @@ var Kinds = []Kind{
 	{Code: "backup-locks-expiring", System: Volumes, Severity: Warning, Object: health.BackupRepository, Ended: "the object locks are no longer expiring"},
 	{Code: "backup-manual-failed", System: Volumes, Severity: Warning, Object: health.Volume, Settles: retrying,
 		Ended: "the failed manual backup is no longer reported"},
-	{Code: "backup-not-locked", System: Volumes, Severity: Warning, Object: health.BackupRepository, Ended: "the object locks are no longer missing"},
+	{Code: "backup-not-locked", System: Volumes, Severity: Warning, Object: health.BackupRepository, Ended: "object locks are confirmed or no longer expected"},
 	{Code: "backup-not-resumed", System: Volumes, Severity: Warning, Object: health.Volume, Ended: "the backups have resumed, or the warning was dismissed"},
 	{Code: "backup-prune-failed", System: Volumes, Severity: Warning, Object: health.BackupRepository, Settles: retrying, Ended: "pruning is no longer failing"},
 	{Code: "backup-repository-damaged", System: Volumes, Severity: Warning, Object: health.BackupRepository, Ended: "the damage is no longer reported"},
