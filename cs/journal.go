@@ -98,3 +98,11 @@ func (s *Server) journalStats() journal.Stats {
 	}
 	return journal.Stats{}
 }
+
+// InternalJournalFailure returns why the server continues without its internal journal, or nil.
+func (s *Server) InternalJournalFailure() error {
+	if e, ok := s.engine.(interface{ InternalJournalFailure() error }); ok {
+		return e.InternalJournalFailure()
+	}
+	return nil
+}

@@ -110,6 +110,8 @@ func startCS(ctx context.Context, env *cmdutil.Env, h Runtime, config cs.Config)
 		return nil, fmt.Errorf("chunk server in %s: %w", config.Dir, ExplainJournal(config.Dir, err))
 	}
 	h.watchInodes(ctx, config.Dir)
+	h.upkeep.observe(ctx, "write-journal", fmt.Sprintf("check the disk of chunk server %d, and restart that server; flushes are slower until then", server.ID()),
+		server.InternalJournalFailure)
 	return &Service{Urls: []string{fmt.Sprintf("cs %d %s", server.ID(), server.Addr())}, Close: server.Close,
 		Busy: whileSyncing(server.Failed()), Failed: server.Failed()}, nil
 }

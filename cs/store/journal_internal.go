@@ -191,6 +191,14 @@ func (s *Store) withoutJournal(err error) error {
 	return s.retireJournal()
 }
 
+// InternalJournalFailure returns why the store has dropped its internal journal, or nil.
+func (s *Store) InternalJournalFailure() error {
+	if !s.retired.Load() {
+		return nil
+	}
+	return s.journal.Err()
+}
+
 // retireJournal makes all writes durable in the chunk files, and then drops the failed internal
 // journal from the database.
 func (s *Store) retireJournal() error {
