@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"pstorage/itest/harness/cluster"
+	"pstorage/itest/harness/eventually"
 	"pstorage/itest/harness/expected"
 	"pstorage/itest/harness/nbd"
 )
@@ -116,7 +117,12 @@ func (r *powerRound) recover(ctx context.Context) (*nbd.Client, error) {
 		return nil, err
 	}
 	began := time.Now()
-	client, err := nbd.Connect(r.uri)
+	var client *nbd.Client
+	// An emulated guest can replay its journals for longer than a handshake may take.
+	err := eventually.Poll(ctx, time.Second, func() (err error) {
+		client, err = nbd.Connect(r.uri)
+		return err
+	})
 	if err != nil {
 		return nil, err
 	}
