@@ -23,6 +23,7 @@ import (
 	"pstorage/cli/internal/keycheck"
 	"pstorage/cli/print"
 	"pstorage/cs/smart"
+	"pstorage/ha/address"
 	"pstorage/internal/lockfile"
 	"pstorage/meta/discovery"
 	"pstorage/meta/monitoring/daemons"
@@ -162,6 +163,9 @@ func (d Process) Run(cmd *cobra.Command, start func(context.Context, Runtime) (*
 		h.self.AddFindings(keys.Report)
 		go keys.Run(ctx)
 		h.watchHost(ctx, d.Env, d.Cluster)
+		if cmd.Name() != daemons.Targets {
+			go address.WatchDepartures(ctx, logger)
+		}
 	}
 	return orders.confirmStop(d.untilSignal(ctx, h, service))
 }

@@ -23,8 +23,17 @@ func (n *Network) ResetLocalClients(ip netip.Addr) { n.abort(ip, isLocalClient) 
 // handOver ends all connections of an address that another host has announced. This host forwards
 // no packet that matches one of its sockets, so the servers' ends would block routed guests.
 func (n *Network) handOver(ip netip.Addr, index int) {
+	if has, _ := n.has(ip); has { // abort reports an error
+		return
+	}
 	n.abort(ip, func(s *netlink.Socket) bool { return s.ID.DestinationPort != 0 })
 	n.resetNATGuests(ip, index)
+}
+
+// has reports whether an address is this host's.
+func (n *Network) has(ip netip.Addr) (bool, error) {
+	addresses, err := n.addresses()
+	return ip.IsLoopback() || slices.ContainsFunc(addresses, func(a netlink.Addr) bool { return a.IP.Equal(ip.AsSlice()) }), err
 }
 
 func isLocalClient(s *netlink.Socket) bool { return s.ID.Destination.Equal(s.ID.Source) }
@@ -37,8 +46,7 @@ func (n *Network) abort(ip netip.Addr, which func(*netlink.Socket) bool) {
 
 // abortWith aborts some of the sockets that have an address as their own, if the host lacks it.
 func (n *Network) abortWith(destroy func(*netlink.Socket) error, ip netip.Addr, which func(*netlink.Socket) bool) error {
-	addresses, err := n.addresses()
-	if err != nil || ip.IsLoopback() || slices.ContainsFunc(addresses, func(a netlink.Addr) bool { return a.IP.Equal(ip.AsSlice()) }) {
+	if has, err := n.has(ip); err != nil || has {
 		return err
 	}
 	sockets, err := n.sockets(ip)

@@ -7,6 +7,7 @@ import (
 	"net"
 	"net/netip"
 	"os"
+	"strconv"
 	"strings"
 	"testing"
 	"time"
@@ -22,13 +23,18 @@ import (
 func (h *node) takeAndAwait(ip string) *Held {
 	h.t.Helper()
 	held := h.take(ip)
+	h.awaitLocal(ip)
+	return held
+}
+
+func (h *node) awaitLocal(ip string) {
+	h.t.Helper()
 	eventually.Succeeds(h.t, limit, func() error {
 		if route := h.run("ip", "route", "get", ip); !strings.HasPrefix(route, "local") {
 			return errors.New(route)
 		}
 		return nil
 	})
-	return held
 }
 
 // connect returns both ends of a new connection from the host to a listener.
@@ -92,6 +98,23 @@ func TestLocalClientsAreResetWhenTheAddressHasLeft(t *testing.T) {
 				wantWorking(t, other, otherServer)
 			})
 		}
+	}
+}
+
+func TestAnotherProcessResetsLocalClientsIfTheHolderHangs(t *testing.T) {
+	for ip, port := range moved {
+		t.Run(ip, func(t *testing.T) {
+			t.Parallel()
+			all := newNodes(t, 2)
+			h, host := all[0], single(0, netip.MustParseAddr(ip)).IPNet.String()
+			h.run("ip", "address", "add", host, "dev", "eth0", "nodad", "valid_lft", strconv.Itoa(longestLifetime), "preferred_lft", "0")
+			h.expectDepartures()
+			h.awaitLocal(ip)
+			waiting, _ := h.connect(h.listen(port))
+			h.run("ip", "address", "flush", "to", host)
+			all[1].take(ip)
+			wantEnded(t, waiting)
+		})
 	}
 }
 
