@@ -34,10 +34,17 @@ func (s stage) checkOut() error {
 		return err
 	}
 	// A test requires each metric of the binary to be in the manual, which ships with the binary.
+	// Another compares the alerts on that page with the release's own rules.
 	const metrics = "docs/reference/metrics.md"
-	page, err := os.ReadFile(metrics)
-	if err != nil {
+	today, errToday := os.ReadFile(metrics)
+	page, err := os.ReadFile(filepath.Join(s.build.source, metrics))
+	if err := errors.Join(err, errToday); err != nil {
 		return err
+	}
+	for line := range strings.Lines(string(today)) {
+		if !strings.Contains(line, "`Pstorage") {
+			page = append(page, line...)
+		}
 	}
 	return errors.Join(os.WriteFile(filepath.Join(s.build.source, metrics), page, 0o644), os.Symlink("../..", filepath.Join(s.build.source, cacheDir)))
 }
