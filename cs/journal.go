@@ -101,8 +101,8 @@ func (s *Server) journalStats() journal.Stats {
 
 // InternalJournalFailure returns why the server continues without its internal journal, or nil.
 func (s *Server) InternalJournalFailure() error {
-	if e, ok := s.engine.(interface{ InternalJournalFailure() error }); ok {
-		return e.InternalJournalFailure()
+	if cause := s.droppedJournal.Load(); cause != nil {
+		return *cause
 	}
 	return nil
 }

@@ -131,6 +131,7 @@ type Server struct {
 
 	chunkFiles     int  // how many the store keeps open
 	ownJournal     bool // the store has a journal other than an internal one
+	droppedJournal atomic.Pointer[error]
 	generation     generation
 	covered        covered
 	health         diskHealth
@@ -265,7 +266,7 @@ func (s *Server) openEngine(ctx context.Context) error {
 		MaxFiles: s.chunkFiles, MaxTableBytes: tableMemory(s.cfg.ServersInProcess), OnProgress: s.progress.step,
 		Packs: s.packs.reader, LeftOut: s.cfg.LeftOut}
 	if s.cfg.Disk == nil && disk.OverwritesInPlace(folder) { // elsewhere a journal needs new space all the time, or a sync is free
-		o.InternalJournal = store.InternalJournal
+		o.InternalJournal, o.OnJournalDropped = store.InternalJournal, func(cause error) { s.droppedJournal.Store(&cause) }
 	}
 	if s.cfg.Disk == nil {
 		o.HeldReserve = store.HeldReserve

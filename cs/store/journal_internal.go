@@ -191,14 +191,6 @@ func (s *Store) withoutJournal(err error) error {
 	return s.retireJournal()
 }
 
-// InternalJournalFailure returns why the store has dropped its internal journal, or nil.
-func (s *Store) InternalJournalFailure() error {
-	if !s.retired.Load() {
-		return nil
-	}
-	return s.journal.Err()
-}
-
 // retireJournal makes all writes durable in the chunk files, and then drops the failed internal
 // journal from the database.
 func (s *Store) retireJournal() error {
@@ -222,5 +214,8 @@ func (s *Store) retireJournal() error {
 	}
 	s.retired.Store(true)
 	s.logger.Error("the internal write journal has failed; flushes will be slower until the next start", "error", s.journal.Err())
+	if tell := s.options.OnJournalDropped; tell != nil {
+		tell(s.journal.Err())
+	}
 	return nil
 }

@@ -119,14 +119,15 @@ func TestAStoreGoesOnWhenItsInternalJournalFails(t *testing.T) {
 		s, m := internalStore(t, idA, idB)
 		must(t, write(s, idA, access, 0, blockdata.Colliding(1, bs)))
 		must(t, s.Flush(7, 1))
-		must(t, s.InternalJournalFailure())
+		var reported error
+		s.options.OnJournalDropped = func(cause error) { reported = cause }
 		failing(m, op, internalName, disk.ErrIO)
 		must(t, write(s, idB, access, 0, blockdata.Colliding(2, bs)))
 		must(t, s.Flush(7, 1))
 		if _, has := s.JournalStats(); has {
 			t.Errorf("the journal is in use after a failed %s", op)
 		}
-		if s.InternalJournalFailure() == nil {
+		if reported == nil {
 			t.Errorf("a failed %s is not reported", op)
 		}
 		must(t, write(s, idA, access, 0, blockdata.Colliding(3, bs))) // the journal has an older record of this block

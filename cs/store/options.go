@@ -35,6 +35,9 @@ type Options struct {
 	// InternalJournal is the size in bytes of the journal that a store without one of its own keeps
 	// on its disk while it is open. 0: none.
 	InternalJournal int64
+	// OnJournalDropped is called when the store continues without its failed internal journal. It
+	// must not block. May be nil.
+	OnJournalDropped func(cause error)
 	// MaxFiles is how many chunk files the store keeps open. 0: MostFiles.
 	MaxFiles int
 	// MaxTableBytes is the memory for block tables. 0: DefaultTableBytes.
