@@ -87,8 +87,8 @@ func NewHA(reply *hapb.StatusReply, cluster, this string) HA {
 	return view
 }
 
-// hasAddress reports whether a node has an IP address. It need not connect from the address on which
-// its servers listen.
+// hasAddress reports whether a node has an IP address. It need not connect from the address on
+// which its servers listen.
 func hasAddress(n *hapb.Node, ip string) bool {
 	return HostOf(n.GetAddress()) == ip || slices.ContainsFunc(n.GetLinks().GetLinks(), func(l *hapb.Link) bool {
 		return slices.ContainsFunc(l.GetNetworks(), func(prefix string) bool { return strings.HasPrefix(prefix, ip+"/") })

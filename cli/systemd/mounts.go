@@ -22,8 +22,8 @@ type Mounts struct {
 	Fstab map[string]drive.Mounted
 }
 
-// Above returns the mount points that contain a directory, except the root. late reports whether one
-// of them is mounted after the front ends have started, as network file systems are.
+// Above returns the mount points that contain a directory, except the root. late reports whether
+// one of them is mounted after the front ends have started, as network file systems are.
 func (m Mounts) Above(dir string) (points []string, late bool) {
 	for at := filepath.Clean(dir); at != filepath.Dir(at); at = filepath.Dir(at) {
 		words := m.unitSettings(at)

@@ -29,7 +29,8 @@ var (
 	beyondUp = regexp.MustCompile(` (/[a-z]|-b |\./)|--follow|discover|hwflush|hotplugd|restart-services|shaman|vhost |nbd (map|list$|unmap)|\d@host|` +
 		`192\.168\.|net\.back|auth-node|require-auth|revoke-node|rotate-ca|-token|rm-mds|rm-cs -f|load-license|account-create [a-z]|--disk |--host b|vm1\.raw|` +
 		`(set-attr|attachments) fast\b|\$REPO|backup (repo|schedule) |socket=/run/db|divergence (list|resolve) |unconfirmed/|claims clear|` +
-		`disk (add|remove|grow|detach|acknowledge)|host (remove|clean)|shutdown|set-password|\.ova |https://example|TOKEN|trash (restore \S+ --|purge db)|-c (east|west|pcs2) `)
+		`disk (add|remove|grow|detach|acknowledge)|host (remove|clean)|shutdown|` +
+		`set-password|\.ova |https://example|TOKEN|trash (restore \S+ --|purge db)|-c (east|west|pcs2) `)
 )
 
 // examples returns the blocks of a page, each as its commands.
