@@ -36,7 +36,7 @@ func TestDestructiveOperationsNameOrClearTheClaimsThatTheyInvalidate(t *testing.
 	if !strings.Contains(plan.Question(), "Client 10.0.0.1 ") {
 		t.Error(plan.Question())
 	}
-	wantError(t, c.UnblockNBDClient(ctx, "demo", "10.0.0.1"), admin.NotFound, "not blocked")
+	wantError(t, c.UnblockNBDClient(ctx, "demo", "10.0.0.1"), admin.NotFound, "no claim")
 	ok(c.Rollback(ctx, plan))
 	wantNotice(t, cluster.Notices(), "claims clear 'demo' '10.0.0.1'")
 	wantClaims(t, c, "demo 10.0.0.1 stale")
