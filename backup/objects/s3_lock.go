@@ -59,7 +59,7 @@ func IsLocked(ctx context.Context, s Store, key string) bool {
 	var end *time.Time
 	err := b.retry(ctx, func(client minio.Core) (_ bool, err error) {
 		_, end, err = client.GetObjectRetention(ctx, b.name, b.prefix+key, "")
-		if isMalformed(err) { // a server without the feature sends the object
+		if _, invalid := errors.AsType[*xml.SyntaxError](err); invalid || isMalformed(err) { // a server without the feature sends the object
 			return false, nil
 		}
 		return false, err
@@ -85,8 +85,7 @@ func (l *Locker) readDefault(ctx context.Context, client minio.Core) error {
 
 func isMalformed(err error) bool {
 	_, unexpected := errors.AsType[xml.UnmarshalError](err)
-	_, invalid := errors.AsType[*xml.SyntaxError](err)
-	return unexpected || invalid || err == io.EOF
+	return unexpected || err == io.EOF
 }
 
 // Period returns how long the bucket locks a new object.
