@@ -50,6 +50,7 @@ type writer struct {
 	longest time.Duration
 	failure error // the first that an application would have seen
 	wrong   error // about data, which ends the writer
+	retried error // the last failure of the present request
 }
 
 func (w *writer) run(ctx context.Context) {
@@ -61,7 +62,7 @@ func (w *writer) run(ctx context.Context) {
 			return
 		}
 		w.mu.Lock()
-		w.done, w.longest, w.wrong = n+1, max(w.longest, time.Since(began)), err
+		w.done, w.longest, w.wrong, w.retried = n+1, max(w.longest, time.Since(began)), err, nil
 		w.mu.Unlock()
 		if err != nil {
 			return
@@ -87,11 +88,11 @@ func (w *writer) request(ctx context.Context, n int, write bool) error {
 			return nil
 		}
 		w.disconnect()
-		if !errors.Is(err, errRetry) {
-			w.mu.Lock()
+		w.mu.Lock()
+		if w.retried = err; !errors.Is(err, errRetry) {
 			w.failure = cmp.Or(w.failure, fmt.Errorf("%s: %w", w.name, err))
-			w.mu.Unlock()
 		}
+		w.mu.Unlock()
 		if err := retry.Sleep(ctx, 5*requestPause); err != nil {
 			return err
 		}
@@ -135,7 +136,7 @@ func (w *writer) await(ctx context.Context, requests int) error {
 		if w.wrong != nil || w.done >= begun+requests {
 			return eventually.Abort(w.wrong)
 		}
-		return errors.Join(fmt.Errorf("the I/O of %s hangs", w.name), w.failure)
+		return errors.Join(fmt.Errorf("the I/O of %s hangs", w.name), w.failure, w.retried)
 	})
 }
 
