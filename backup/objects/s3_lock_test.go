@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"net/http"
 	"net/http/httptest"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -33,5 +34,26 @@ func TestALockIsFoundEvenIfTheConfigurationIsHidden(t *testing.T) {
 		if objects.IsLocked(t.Context(), objects.Limit(store, 1<<20), key) != want {
 			t.Errorf("%s: want %v", key, want)
 		}
+	}
+}
+
+func TestATruncatedLockConfigurationIsRequestedAgain(t *testing.T) {
+	const config = "<ObjectLockConfiguration><ObjectLockEnabled>Enabled</ObjectLockEnabled>" +
+		"<Rule><DefaultRetention><Mode>COMPLIANCE</Mode><Days>3</Days></DefaultRetention></Rule></ObjectLockConfiguration>"
+	var requests atomic.Int32
+	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
+		if requests.Add(1) == 1 {
+			fmt.Fprint(w, config[:len(config)/2])
+		} else {
+			fmt.Fprint(w, config)
+		}
+	}))
+	defer server.Close()
+	store, err := objects.Open(objects.Location{URL: "s3://bucket", Endpoint: server.URL, Region: "test", AccessKey: "a", SecretKey: "s"})
+	if err != nil {
+		t.Fatal(err)
+	}
+	if l, err := objects.LockerOf(t.Context(), store); err != nil || l.Period() != 72*time.Hour {
+		t.Error(l, err)
 	}
 }
