@@ -247,8 +247,7 @@ func (known descriptors) checkFiles(d descriptor, file string, depth int) error 
 	}
 	parent, err := known.load(filepath.Join(filepath.Dir(file), d.parent), depth+1)
 	if err == nil && parent.id != "" && !d.isBasedOn(parent) {
-		return fmt.Errorf("%s: its parent %s is a different or modified disk (its CID is %q instead of %q); copy the right one there",
-			file, d.parent, parent.id, d.parentID)
+		return fmt.Errorf("%s: its parent %w", file, d.wrongParent(d.parent, parent))
 	}
 	return err
 }

@@ -55,11 +55,14 @@ func (d *descriptor) findParent(file string) error {
 	case err != nil:
 		return fmt.Errorf("%s %w, %s: %w", file, ErrElsewhere, d.parent, err)
 	case parent.id == "" || !d.isBasedOn(parent):
-		return fmt.Errorf("%s %w, %s, and %s is a different or modified disk (its CID is %q instead of %q); copy the right one there",
-			file, ErrElsewhere, d.parent, beside, parent.id, d.parentID)
+		return fmt.Errorf("%s %w, %s, and %w", file, ErrElsewhere, d.parent, d.wrongParent(beside, parent))
 	}
 	d.parent, d.foreign = name, true
 	return nil
+}
+
+func (d descriptor) wrongParent(file string, parent descriptor) error {
+	return fmt.Errorf("%s is a different or modified disk (its CID is %q instead of %q); copy the right one there", file, parent.id, d.parentID)
 }
 
 func (d descriptor) isBasedOn(parent descriptor) bool {
