@@ -303,7 +303,8 @@ func (c *Client) PlanMirror(ctx context.Context, name string) (*MirrorPlan, erro
 // ForceQuestion returns what to ask before ForcePromoteMirror.
 func (p *MirrorPlan) ForceQuestion() string {
 	m := p.Mirror
-	question := fmt.Sprintf("Promote mirror %s without contacting %s? Make sure that its volumes are no longer in use there.", m.Name, m.Peer)
+	question := fmt.Sprintf("Promote mirror %s without contacting %s? Make sure that its volumes are no longer in use there. Stop their guests too.",
+		m.Name, m.Peer)
 	if m.Role == views.MirrorSecondary && m.Lag != nil {
 		question += fmt.Sprintf(" The writes of the last %s will be missing here.", english.Duration(time.Duration(*m.Lag)*time.Second))
 	}

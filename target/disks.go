@@ -113,7 +113,7 @@ func (v *Volumes) resolveDisk(ctx context.Context, name string, d diskName) (inf
 		if err != nil {
 			return info, diskState{}, explain(err)
 		}
-		info.Contents = claim.DiskContents(described.Rollbacks, f.GetRollbacks())
+		info.Contents, info.TakenOver = claim.DiskContents(described.Rollbacks, f.GetRollbacks()), f.GetTakenOver()
 	}
 	return info, diskState{directory, state}, nil
 }

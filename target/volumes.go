@@ -160,7 +160,7 @@ func (v *Volumes) clusterID(ctx context.Context) (uuid.UUID, error) {
 // newInfo makes the description of a volume.
 func newInfo(cluster uuid.UUID, name string, f *metapb.FileInfo) block.VolumeInfo {
 	size := (f.Size + block.SectorSize - 1) / block.SectorSize * block.SectorSize // as blockstore opens a file of a mount
-	return block.VolumeInfo{Name: name, Size: int64(size), ID: f.SerialNumber(cluster), Contents: f.Id, Unused: f.Epoch <= 1}
+	return block.VolumeInfo{Name: name, Size: int64(size), ID: f.SerialNumber(cluster), Contents: f.Id, Unused: f.Epoch <= 1, TakenOver: f.TakenOver}
 }
 
 // removedDirectory has the files that a mount deleted while they were open. Their exports stay

@@ -22,6 +22,8 @@ type VolumeInfo struct {
 	Contents uint64
 	// Unused: no client had the volume open before the current one.
 	Unused bool
+	// TakenOver: a forced promotion may have dropped writes that clients of another cluster made.
+	TakenOver bool
 }
 
 // Catalog is the set of volumes that a front end can serve. All methods may be called from any

@@ -95,7 +95,8 @@ const (
 	// AliasLevel: imports and NBD exports record how users know their snapshots (origin_uuid,
 	// snapshot_name).
 	AliasLevel = 15
-	// ClaimLevel: claims record their names, and refusals have an index (clientClaimTable).
+	// ClaimLevel: claims record their names, and refusals have an index (clientClaimTable). A forced
+	// promotion marks its volumes (Node.taken_over).
 	ClaimLevel = 15
 )
 

@@ -70,7 +70,7 @@ func briefInfo(f *fsm.File) *metapb.FileInfo {
 		Losses: f.Node.Losses, Truncations: f.Node.Truncations, Identity: f.Identity(),
 	}
 	out.Capacity, out.Small, out.Link, out.Disk = f.Node.Capacity, f.Node.Small != 0, f.Node.Link, f.Node.Disk
-	out.Promise, out.Rollbacks = f.Node.Promise, f.Node.Rollbacks
+	out.Promise, out.Rollbacks, out.TakenOver = f.Node.Promise, f.Node.Rollbacks, f.Node.TakenOver
 	out.Target, out.DataGeneration, out.IsFile = f.Node.Target, f.DataGeneration, fsm.IsFile(f.Node)
 	if !f.Node.Directory {
 		out.Id, out.Snapshots = f.ID, uint64(f.Snapshots)

@@ -115,7 +115,7 @@ const (
 	unsuspected    suspicion = iota
 	nameIsStale              // another port of the initiator has written to the old disk
 	portIsStale              // the port has used the old disk, but may have been restarted
-	resumesBlindly           // it continues a session, but nobody has used the disk before
+	resumesBlindly           // it continues a session that cannot have used the present data
 	holdsOldDisk             // it has used the old disk in this session, or in the one that it continues
 )
 
@@ -127,7 +127,7 @@ func (p *path) suspect(u *unit, c *lunClaims) suspicion {
 	case c.port.IsStale():
 		return portIsStale
 	case used, c.port.Found != "":
-	case u.unused && p.sess.resumed: // an older front end may have left no claim
+	case u.unclaimed && p.sess.resumed: // its claim is in another cluster, or an older front end has left none
 		return resumesBlindly
 	case c.name.IsStale():
 		return nameIsStale

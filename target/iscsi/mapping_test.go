@@ -16,13 +16,18 @@ import (
 func (p *portal) resume() *client {
 	p.t.Helper()
 	c := p.client()
+	c.resume()
+	return c
+}
+
+func (c *client) resume() {
+	c.t.Helper()
 	h := loginHeader(c, stageOperational, stageFull)
 	h.put(28, 77)
 	c.send(h, text(publicKeys...))
 	if r := c.receive(); statusOf(r) != loginSuccess {
-		p.t.Fatalf("login: status %04x", statusOf(r))
+		c.t.Fatalf("login: status %04x", statusOf(r))
 	}
-	return c
 }
 
 // remap gives LUNs 0 and 300 of the public target other volumes.

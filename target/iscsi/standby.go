@@ -38,7 +38,7 @@ func (p *path) openStandby() (*unit, error) {
 	}
 	info := block.VolumeInfo{ID: p.lun.ID, Contents: p.lun.Contents}
 	u := newUnit(p.sess.target.name, p.lun)
-	u.dev, u.standIn, u.content, u.refs = in, in, contentOf(info), 1
+	u.dev, u.standIn, u.content, u.unclaimed, u.refs = in, in, contentOf(info), p.lun.TakenOver, 1
 	u.lu = scsi.NewLU(in, info, scsi.Options{BlockSize: u.geometry.block, Owner: in.execute})
 	close(u.opened)
 	return u, nil

@@ -135,6 +135,20 @@ func TestAStandbyPathDescribesTheSameDiskAndOpensNoVolume(t *testing.T) {
 	})
 }
 
+// Otherwise the path would get a claim, and serve the initiator after the next move.
+func TestAStandbyPathRefusesASessionOfAnotherCluster(t *testing.T) {
+	onTwoHosts(t, func(t *testing.T, x *twoHosts) {
+		for host, p := range x.hosts {
+			info := spanningInfo(host, 0, "disk")
+			info.LUNs[0].TakenOver = true
+			p.present(info)
+		}
+		c := x.hosts[1].clientAt(hostAddresses[1])
+		c.resume()
+		c.expectSense(c.do(tur(), 0, nil), 6, 0x3f0e)
+	})
+}
+
 func TestAPreemptionThroughAStandbyPathWaitsForWritesAndSurvivesAMove(t *testing.T) {
 	onTwoHosts(t, func(t *testing.T, x *twoHosts) {
 		device := newHeldDevice(block.NewMemory(testSize))

@@ -65,6 +65,8 @@ type LUN struct {
 	// volume that takes the name.
 	ID       [16]byte
 	Contents uint64
+	// TakenOver is that of block.VolumeInfo, for standby paths, which do not open the volume.
+	TakenOver bool
 
 	// set by lunsFor
 	observer bool // the initiator may read, but not disturb others

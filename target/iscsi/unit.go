@@ -27,11 +27,13 @@ type unit struct {
 
 	opened  chan struct{} // closed when dev and lu are set, or err
 	err     error
-	content content // set before opened is closed, as unused is
-	unused  bool    // the volume was never open before
-	refs    int     // guarded by Server.mu
-	halted  bool    // it has to close, whatever background work its LU has; guarded by Server.mu
-	memory  unitShare
+	content content // set before opened is closed, as unclaimed is
+	// unclaimed: whoever continues a session without a claim has used other data. The volume was
+	// never open before, or was taken over from another cluster.
+	unclaimed bool
+	refs      int  // guarded by Server.mu
+	halted    bool // it has to close, whatever background work its LU has; guarded by Server.mu
+	memory    unitShare
 
 	mu    sync.Mutex
 	paths map[*path]struct{}
@@ -128,10 +130,10 @@ func (s *Server) equip(ctx context.Context, u *unit, name string, dev block.Devi
 		lu.Close()
 		return errors.Join(err, dev.Close())
 	}
-	u.dev, u.lu, u.content, u.unused = dev, lu, contentOf(info), info.Unused
 	if f, ok := dev.(interface{ Forwarding() bool }); ok && f.Forwarding() {
-		u.unused = false // the volume's first lease is that of another host, which has it open already
+		info.Unused = false // the volume's first lease is that of another host, which has it open already
 	}
+	u.dev, u.lu, u.content, u.unclaimed = dev, lu, contentOf(info), info.Unused || info.TakenOver
 	lu.Resume()
 	return nil
 }

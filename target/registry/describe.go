@@ -57,7 +57,7 @@ func describeLUNs(info *iscsi.TargetInfo, t *targetpb.Target, accounts map[strin
 	info.Settings = map[int]iscsi.LUNSettings{}
 	for _, l := range t.GetLuns() {
 		lun := iscsi.LUN{Number: int(l.GetNumber()), Volume: strings.TrimPrefix(l.GetPath(), "/"), BlockSize: int(l.GetBlockSize()),
-			ReadOnly: l.GetReadOnly(), Contents: l.GetFile()}
+			ReadOnly: l.GetReadOnly(), Contents: l.GetFile(), TakenOver: l.GetTakenOver()}
 		if info.Spanning { // older leaders omit it, and a LUN that changes gets a new path
 			copy(lun.ID[:], l.GetSerial())
 		}

@@ -10132,6 +10132,7 @@ type Node struct {
 	Unlinked        *Trash                 `protobuf:"bytes,601,opt,name=unlinked,proto3" json:"unlinked,omitempty"`                                                                                                        // of a removed file: it goes to the trash when its holder closes it
 	KeepsName       bool                   `protobuf:"varint,870,opt,name=keeps_name,json=keepsName,proto3" json:"keeps_name,omitempty"`                                                                                    // it has lost its name in a mount or a ploop disk, and its snapshots are still found by that name
 	Rollbacks       uint64                 `protobuf:"varint,871,opt,name=rollbacks,proto3" json:"rollbacks,omitempty"`                                                                                                     // of a directory: how often its files were rolled back while it had a ploop disk
+	TakenOver       bool                   `protobuf:"varint,880,opt,name=taken_over,json=takenOver,proto3" json:"taken_over,omitempty"`                                                                                    // its mirror was last promoted by force, so clients of the other site may hold newer data
 	Promise         uint64                 `protobuf:"varint,845,opt,name=promise,proto3" json:"promise,omitempty"`                                                                                                         // odd: every acknowledged write is durable (metapb.Held.promise)
 	unknownFields   protoimpl.UnknownFields
 	sizeCache       protoimpl.SizeCache
@@ -10515,6 +10516,13 @@ func (x *Node) GetRollbacks() uint64 {
 		return x.Rollbacks
 	}
 	return 0
+}
+
+func (x *Node) GetTakenOver() bool {
+	if x != nil {
+		return x.TakenOver
+	}
+	return false
 }
 
 func (x *Node) GetPromise() uint64 {
@@ -14562,7 +14570,7 @@ const file_meta_fsm_fsmpb_command_proto_rawDesc = "" +
 	"\aaddress\x18\x02 \x01(\tR\aaddress\x12%\n" +
 	"\x0eclient_address\x18\x03 \x01(\tR\rclientAddress\x12\x18\n" +
 	"\aversion\x18\x04 \x01(\tR\aversion\x12\x14\n" +
-	"\x05level\x18\x05 \x01(\x04R\x05level\"\xb2\x0f\n" +
+	"\x05level\x18\x05 \x01(\x04R\x05level\"\xd2\x0f\n" +
 	"\x04Node\x12\x16\n" +
 	"\x06parent\x18\x01 \x01(\x04R\x06parent\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12\x1c\n" +
@@ -14622,7 +14630,9 @@ const file_meta_fsm_fsmpb_command_proto_rawDesc = "" +
 	"\bunlinked\x18\xd9\x04 \x01(\v2\x1b.pstorage.meta.fsm.v1.TrashR\bunlinked\x12\x1e\n" +
 	"\n" +
 	"keeps_name\x18\xe6\x06 \x01(\bR\tkeepsName\x12\x1d\n" +
-	"\trollbacks\x18\xe7\x06 \x01(\x04R\trollbacks\x12\x19\n" +
+	"\trollbacks\x18\xe7\x06 \x01(\x04R\trollbacks\x12\x1e\n" +
+	"\n" +
+	"taken_over\x18\xf0\x06 \x01(\bR\ttakenOver\x12\x19\n" +
 	"\apromise\x18\xcd\x06 \x01(\x04R\apromise\x1a9\n" +
 	"\vLabelsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
