@@ -78,8 +78,9 @@ type Site struct {
 	Patience time.Duration
 	// Dial replaces the TCP connection to a peer. It may be nil.
 	Dial func(ctx context.Context, address string) (net.Conn, error)
-	// Listened receives the results whenever Serve has tried to open its ports. It may be nil.
-	Listened func(results []error)
+	// Listened receives this host's addresses and the failures whenever Serve has tried to open its
+	// ports. It may be nil.
+	Listened func(own []string, failures []error)
 }
 
 // PeerError is a failure of the peer, or of the link to it.

@@ -85,14 +85,15 @@ func (l *listeners) follow(peers []*mirrorpb.Peer) {
 			delete(l.servers, address)
 		}
 	}
+	var own []string
 	var failures []error
 	for _, address := range addresses {
-		if l.servers[address] == nil {
-			failures = append(failures, l.listen(address))
+		if err := l.listen(address); !errors.Is(err, syscall.EADDRNOTAVAIL) {
+			own, failures = append(own, address), append(failures, err)
 		}
 	}
 	if l.Listened != nil {
-		l.Listened(failures)
+		l.Listened(own, failures)
 	}
 	for _, server := range l.servers {
 		server.Admit(peers)
@@ -100,6 +101,9 @@ func (l *listeners) follow(peers []*mirrorpb.Peer) {
 }
 
 func (l *listeners) listen(address string) error {
+	if l.servers[address] != nil {
+		return nil
+	}
 	listener, err := net.Listen("tcp", address)
 	switch {
 	case err == nil:
@@ -107,7 +111,6 @@ func (l *listeners) listen(address string) error {
 		l.servers[address] = l.NewServer(listener)
 		delete(l.failures, address)
 	case errors.Is(err, syscall.EADDRNOTAVAIL): // the address belongs to another host
-		return nil
 	case l.failures[address] != err.Error():
 		l.failures[address] = err.Error()
 		l.Logger.Warn("cannot listen for mirror peers", "address", address, "error", err)

@@ -158,7 +158,7 @@ func (o *targetOptions) run(cmd *cobra.Command, env *cmdutil.Env) error {
 			h.watchAddresses(ctx, "nbd", o.nbd.Addresses...)
 			h.watchAddresses(ctx, "iscsi", o.iscsi...)
 			h.attend(meta)
-			runJobs(h.upkeep, admin.Config{Cluster: env.Cluster, Servers: env.Servers, Root: env.Root(), Logger: h.Logger}, cmp.Or(me.Shown, me.Name), r)
+			runJobs(h, admin.Config{Cluster: env.Cluster, Servers: env.Servers, Root: env.Root(), Logger: h.Logger}, cmp.Or(me.Shown, me.Name), r)
 			r.moved = readdressedFront(ctx, env.Layout(), here.Texts, asked, slices.Concat(o.nbd.Addresses, o.iscsi))
 		}
 		return r, err

@@ -102,7 +102,7 @@ func up(env *cmdutil.Env, cmd *cobra.Command, flags upFlags) error {
 		flags.nbd.watchCertificates(ctx, h.upkeep)
 		h.watchInodes(ctx, config.Dir)
 		runTasks(env, cluster.MetadataServer(), h.Logger, r)
-		runJobs(h.upkeep, ownAdmin(env, cluster.MetadataServer(), h.Logger), config.Host, r)
+		runJobs(h, ownAdmin(env, cluster.MetadataServer(), h.Logger), config.Host, r)
 		serveConsole(ctx, env, upConsole(flags.console, config, cluster), h, r)
 		return r, nil
 	})

@@ -27,6 +27,7 @@ func (l *Leader) beginEvents() {
 	l.events, l.daemons = events.New(l, l.log), daemons.New(here, l.Done(), l)
 	l.daemons.EndedHere = l.consensus.EndedClient()
 	l.Watch(l.daemons.Conditions)
+	l.Watch((&daemons.MirrorListeners{Daemons: l.daemons}).Conditions)
 	_ = l.View(l.excuses.recall) // if that fails, this leader is ending
 }
 

@@ -74,6 +74,7 @@ import (
 	"pstorage/meta/internal/status"
 	"pstorage/meta/metapb"
 	"pstorage/meta/mirrorpb"
+	"pstorage/meta/monitoring/budget"
 	"pstorage/meta/monitoring/daemons"
 	"pstorage/meta/monitoring/disks"
 	"pstorage/meta/monitoring/events"
@@ -157,6 +158,7 @@ type Leader struct {
 	daemons          *daemons.Registry
 	excuses          excuses
 	quotaRefusals    quotaRefusals
+	limits           budget.Limits
 	tenantRefusals   tenantRefusals
 	tenantDiscards   tenantDiscards
 	history          *history.Recorder

@@ -86,6 +86,9 @@ func (l *Leader) AdmitTenant(tenant string, check TenantCheck, req any) error {
 		if err != nil {
 			return err
 		}
+		if d.cost != (fsm.Amounts{}) {
+			l.limits.NoteGrowth(tenant)
+		}
 		if err := cmp.Or(v.CheckTenantLimits(tenant, d.cost), l.tenantDiscards.check(v, tenant, d)); err != nil {
 			return err
 		}

@@ -657,6 +657,7 @@ type Vitals struct {
 	HalfDuplex             bool                   `protobuf:"varint,6,opt,name=half_duplex,json=halfDuplex,proto3" json:"half_duplex,omitempty"`
 	Problems               []*HostProblem         `protobuf:"bytes,720,rep,name=problems,proto3" json:"problems,omitempty"`
 	DiskKeys               []*DiskKey             `protobuf:"bytes,721,rep,name=disk_keys,json=diskKeys,proto3" json:"disk_keys,omitempty"` // of its machine, the newest first; only one daemon of a machine reports them
+	Mirror                 *MirrorAddresses       `protobuf:"bytes,880,opt,name=mirror,proto3" json:"mirror,omitempty"`                     // absent: it is no front end, or one that is older or still starting
 	unknownFields          protoimpl.UnknownFields
 	sizeCache              protoimpl.SizeCache
 }
@@ -747,6 +748,58 @@ func (x *Vitals) GetDiskKeys() []*DiskKey {
 	return nil
 }
 
+func (x *Vitals) GetMirror() *MirrorAddresses {
+	if x != nil {
+		return x.Mirror
+	}
+	return nil
+}
+
+// MirrorAddresses has those listening addresses of mirror peers that belong to a front end's machine.
+type MirrorAddresses struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Own           []string               `protobuf:"bytes,1,rep,name=own,proto3" json:"own,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *MirrorAddresses) Reset() {
+	*x = MirrorAddresses{}
+	mi := &file_meta_metapb_daemons_proto_msgTypes[9]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *MirrorAddresses) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*MirrorAddresses) ProtoMessage() {}
+
+func (x *MirrorAddresses) ProtoReflect() protoreflect.Message {
+	mi := &file_meta_metapb_daemons_proto_msgTypes[9]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use MirrorAddresses.ProtoReflect.Descriptor instead.
+func (*MirrorAddresses) Descriptor() ([]byte, []int) {
+	return file_meta_metapb_daemons_proto_rawDescGZIP(), []int{9}
+}
+
+func (x *MirrorAddresses) GetOwn() []string {
+	if x != nil {
+		return x.Own
+	}
+	return nil
+}
+
 // HostProblem is a health condition that a daemon has found on its machine.
 type HostProblem struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -760,7 +813,7 @@ type HostProblem struct {
 
 func (x *HostProblem) Reset() {
 	*x = HostProblem{}
-	mi := &file_meta_metapb_daemons_proto_msgTypes[9]
+	mi := &file_meta_metapb_daemons_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -772,7 +825,7 @@ func (x *HostProblem) String() string {
 func (*HostProblem) ProtoMessage() {}
 
 func (x *HostProblem) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_metapb_daemons_proto_msgTypes[9]
+	mi := &file_meta_metapb_daemons_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -785,7 +838,7 @@ func (x *HostProblem) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HostProblem.ProtoReflect.Descriptor instead.
 func (*HostProblem) Descriptor() ([]byte, []int) {
-	return file_meta_metapb_daemons_proto_rawDescGZIP(), []int{9}
+	return file_meta_metapb_daemons_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *HostProblem) GetCode() string {
@@ -828,7 +881,7 @@ type DiskKey struct {
 
 func (x *DiskKey) Reset() {
 	*x = DiskKey{}
-	mi := &file_meta_metapb_daemons_proto_msgTypes[10]
+	mi := &file_meta_metapb_daemons_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -840,7 +893,7 @@ func (x *DiskKey) String() string {
 func (*DiskKey) ProtoMessage() {}
 
 func (x *DiskKey) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_metapb_daemons_proto_msgTypes[10]
+	mi := &file_meta_metapb_daemons_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -853,7 +906,7 @@ func (x *DiskKey) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DiskKey.ProtoReflect.Descriptor instead.
 func (*DiskKey) Descriptor() ([]byte, []int) {
-	return file_meta_metapb_daemons_proto_rawDescGZIP(), []int{10}
+	return file_meta_metapb_daemons_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *DiskKey) GetGeneration() uint32 {
@@ -890,7 +943,7 @@ type ReportPart struct {
 
 func (x *ReportPart) Reset() {
 	*x = ReportPart{}
-	mi := &file_meta_metapb_daemons_proto_msgTypes[11]
+	mi := &file_meta_metapb_daemons_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -902,7 +955,7 @@ func (x *ReportPart) String() string {
 func (*ReportPart) ProtoMessage() {}
 
 func (x *ReportPart) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_metapb_daemons_proto_msgTypes[11]
+	mi := &file_meta_metapb_daemons_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -915,7 +968,7 @@ func (x *ReportPart) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReportPart.ProtoReflect.Descriptor instead.
 func (*ReportPart) Descriptor() ([]byte, []int) {
-	return file_meta_metapb_daemons_proto_rawDescGZIP(), []int{11}
+	return file_meta_metapb_daemons_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *ReportPart) GetReport() uint64 {
@@ -954,7 +1007,7 @@ type ListDaemonsRequest struct {
 
 func (x *ListDaemonsRequest) Reset() {
 	*x = ListDaemonsRequest{}
-	mi := &file_meta_metapb_daemons_proto_msgTypes[12]
+	mi := &file_meta_metapb_daemons_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -966,7 +1019,7 @@ func (x *ListDaemonsRequest) String() string {
 func (*ListDaemonsRequest) ProtoMessage() {}
 
 func (x *ListDaemonsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_metapb_daemons_proto_msgTypes[12]
+	mi := &file_meta_metapb_daemons_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -979,7 +1032,7 @@ func (x *ListDaemonsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListDaemonsRequest.ProtoReflect.Descriptor instead.
 func (*ListDaemonsRequest) Descriptor() ([]byte, []int) {
-	return file_meta_metapb_daemons_proto_rawDescGZIP(), []int{12}
+	return file_meta_metapb_daemons_proto_rawDescGZIP(), []int{13}
 }
 
 type ListDaemonsReply struct {
@@ -992,7 +1045,7 @@ type ListDaemonsReply struct {
 
 func (x *ListDaemonsReply) Reset() {
 	*x = ListDaemonsReply{}
-	mi := &file_meta_metapb_daemons_proto_msgTypes[13]
+	mi := &file_meta_metapb_daemons_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1004,7 +1057,7 @@ func (x *ListDaemonsReply) String() string {
 func (*ListDaemonsReply) ProtoMessage() {}
 
 func (x *ListDaemonsReply) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_metapb_daemons_proto_msgTypes[13]
+	mi := &file_meta_metapb_daemons_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1017,7 +1070,7 @@ func (x *ListDaemonsReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListDaemonsReply.ProtoReflect.Descriptor instead.
 func (*ListDaemonsReply) Descriptor() ([]byte, []int) {
-	return file_meta_metapb_daemons_proto_rawDescGZIP(), []int{13}
+	return file_meta_metapb_daemons_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *ListDaemonsReply) GetDaemons() []*Daemon {
@@ -1043,7 +1096,7 @@ type ReportRequest struct {
 
 func (x *ReportRequest) Reset() {
 	*x = ReportRequest{}
-	mi := &file_meta_metapb_daemons_proto_msgTypes[14]
+	mi := &file_meta_metapb_daemons_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1055,7 +1108,7 @@ func (x *ReportRequest) String() string {
 func (*ReportRequest) ProtoMessage() {}
 
 func (x *ReportRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_metapb_daemons_proto_msgTypes[14]
+	mi := &file_meta_metapb_daemons_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1068,7 +1121,7 @@ func (x *ReportRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReportRequest.ProtoReflect.Descriptor instead.
 func (*ReportRequest) Descriptor() ([]byte, []int) {
-	return file_meta_metapb_daemons_proto_rawDescGZIP(), []int{14}
+	return file_meta_metapb_daemons_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *ReportRequest) GetId() string {
@@ -1132,7 +1185,7 @@ const file_meta_metapb_daemons_proto_rawDesc = "" +
 	"\x10ConfirmStopReply\"P\n" +
 	"\x14CheckRepositoryReply\x12\x1a\n" +
 	"\bfailures\x18\x01 \x03(\tR\bfailures\x12\x1c\n" +
-	"\tunchecked\x18\x02 \x03(\tR\tunchecked\"\xc5\x02\n" +
+	"\tunchecked\x18\x02 \x03(\tR\tunchecked\"\x81\x03\n" +
 	"\x06Vitals\x12\x14\n" +
 	"\x05probe\x18\x01 \x01(\x04R\x05probe\x12\"\n" +
 	"\rclock_unix_us\x18\x02 \x01(\x03R\vclockUnixUs\x128\n" +
@@ -1143,7 +1196,10 @@ const file_meta_metapb_daemons_proto_rawDesc = "" +
 	"\vhalf_duplex\x18\x06 \x01(\bR\n" +
 	"halfDuplex\x12:\n" +
 	"\bproblems\x18\xd0\x05 \x03(\v2\x1d.pstorage.meta.v1.HostProblemR\bproblems\x127\n" +
-	"\tdisk_keys\x18\xd1\x05 \x03(\v2\x19.pstorage.meta.v1.DiskKeyR\bdiskKeys\"h\n" +
+	"\tdisk_keys\x18\xd1\x05 \x03(\v2\x19.pstorage.meta.v1.DiskKeyR\bdiskKeys\x12:\n" +
+	"\x06mirror\x18\xf0\x06 \x01(\v2!.pstorage.meta.v1.MirrorAddressesR\x06mirror\"#\n" +
+	"\x0fMirrorAddresses\x12\x10\n" +
+	"\x03own\x18\x01 \x03(\tR\x03own\"h\n" +
 	"\vHostProblem\x12\x12\n" +
 	"\x04code\x18\x01 \x01(\tR\x04code\x12\x12\n" +
 	"\x04what\x18\x02 \x01(\tR\x04what\x12\x16\n" +
@@ -1186,7 +1242,7 @@ func file_meta_metapb_daemons_proto_rawDescGZIP() []byte {
 	return file_meta_metapb_daemons_proto_rawDescData
 }
 
-var file_meta_metapb_daemons_proto_msgTypes = make([]protoimpl.MessageInfo, 15)
+var file_meta_metapb_daemons_proto_msgTypes = make([]protoimpl.MessageInfo, 16)
 var file_meta_metapb_daemons_proto_goTypes = []any{
 	(*Daemon)(nil),               // 0: pstorage.meta.v1.Daemon
 	(*FromDaemon)(nil),           // 1: pstorage.meta.v1.FromDaemon
@@ -1197,41 +1253,43 @@ var file_meta_metapb_daemons_proto_goTypes = []any{
 	(*ConfirmStopReply)(nil),     // 6: pstorage.meta.v1.ConfirmStopReply
 	(*CheckRepositoryReply)(nil), // 7: pstorage.meta.v1.CheckRepositoryReply
 	(*Vitals)(nil),               // 8: pstorage.meta.v1.Vitals
-	(*HostProblem)(nil),          // 9: pstorage.meta.v1.HostProblem
-	(*DiskKey)(nil),              // 10: pstorage.meta.v1.DiskKey
-	(*ReportPart)(nil),           // 11: pstorage.meta.v1.ReportPart
-	(*ListDaemonsRequest)(nil),   // 12: pstorage.meta.v1.ListDaemonsRequest
-	(*ListDaemonsReply)(nil),     // 13: pstorage.meta.v1.ListDaemonsReply
-	(*ReportRequest)(nil),        // 14: pstorage.meta.v1.ReportRequest
-	(*Client)(nil),               // 15: pstorage.meta.v1.Client
-	(*BackupAccess)(nil),         // 16: pstorage.meta.v1.BackupAccess
+	(*MirrorAddresses)(nil),      // 9: pstorage.meta.v1.MirrorAddresses
+	(*HostProblem)(nil),          // 10: pstorage.meta.v1.HostProblem
+	(*DiskKey)(nil),              // 11: pstorage.meta.v1.DiskKey
+	(*ReportPart)(nil),           // 12: pstorage.meta.v1.ReportPart
+	(*ListDaemonsRequest)(nil),   // 13: pstorage.meta.v1.ListDaemonsRequest
+	(*ListDaemonsReply)(nil),     // 14: pstorage.meta.v1.ListDaemonsReply
+	(*ReportRequest)(nil),        // 15: pstorage.meta.v1.ReportRequest
+	(*Client)(nil),               // 16: pstorage.meta.v1.Client
+	(*BackupAccess)(nil),         // 17: pstorage.meta.v1.BackupAccess
 }
 var file_meta_metapb_daemons_proto_depIdxs = []int32{
 	0,  // 0: pstorage.meta.v1.FromDaemon.hello:type_name -> pstorage.meta.v1.Daemon
-	11, // 1: pstorage.meta.v1.FromDaemon.part:type_name -> pstorage.meta.v1.ReportPart
+	12, // 1: pstorage.meta.v1.FromDaemon.part:type_name -> pstorage.meta.v1.ReportPart
 	8,  // 2: pstorage.meta.v1.FromDaemon.vitals:type_name -> pstorage.meta.v1.Vitals
 	4,  // 3: pstorage.meta.v1.FromDaemon.result:type_name -> pstorage.meta.v1.OrderResult
-	15, // 4: pstorage.meta.v1.FromDaemon.ended:type_name -> pstorage.meta.v1.Client
+	16, // 4: pstorage.meta.v1.FromDaemon.ended:type_name -> pstorage.meta.v1.Client
 	3,  // 5: pstorage.meta.v1.ToDaemon.order:type_name -> pstorage.meta.v1.DaemonOrder
-	16, // 6: pstorage.meta.v1.DaemonOrder.open_repository:type_name -> pstorage.meta.v1.BackupAccess
-	9,  // 7: pstorage.meta.v1.Vitals.problems:type_name -> pstorage.meta.v1.HostProblem
-	10, // 8: pstorage.meta.v1.Vitals.disk_keys:type_name -> pstorage.meta.v1.DiskKey
-	0,  // 9: pstorage.meta.v1.ListDaemonsReply.daemons:type_name -> pstorage.meta.v1.Daemon
-	1,  // 10: pstorage.meta.v1.Daemons.Attend:input_type -> pstorage.meta.v1.FromDaemon
-	12, // 11: pstorage.meta.v1.Daemons.ListDaemons:input_type -> pstorage.meta.v1.ListDaemonsRequest
-	14, // 12: pstorage.meta.v1.Daemons.Report:input_type -> pstorage.meta.v1.ReportRequest
-	5,  // 13: pstorage.meta.v1.Daemons.ConfirmStop:input_type -> pstorage.meta.v1.ConfirmStopRequest
-	16, // 14: pstorage.meta.v1.Daemons.CheckRepository:input_type -> pstorage.meta.v1.BackupAccess
-	2,  // 15: pstorage.meta.v1.Daemons.Attend:output_type -> pstorage.meta.v1.ToDaemon
-	13, // 16: pstorage.meta.v1.Daemons.ListDaemons:output_type -> pstorage.meta.v1.ListDaemonsReply
-	11, // 17: pstorage.meta.v1.Daemons.Report:output_type -> pstorage.meta.v1.ReportPart
-	6,  // 18: pstorage.meta.v1.Daemons.ConfirmStop:output_type -> pstorage.meta.v1.ConfirmStopReply
-	7,  // 19: pstorage.meta.v1.Daemons.CheckRepository:output_type -> pstorage.meta.v1.CheckRepositoryReply
-	15, // [15:20] is the sub-list for method output_type
-	10, // [10:15] is the sub-list for method input_type
-	10, // [10:10] is the sub-list for extension type_name
-	10, // [10:10] is the sub-list for extension extendee
-	0,  // [0:10] is the sub-list for field type_name
+	17, // 6: pstorage.meta.v1.DaemonOrder.open_repository:type_name -> pstorage.meta.v1.BackupAccess
+	10, // 7: pstorage.meta.v1.Vitals.problems:type_name -> pstorage.meta.v1.HostProblem
+	11, // 8: pstorage.meta.v1.Vitals.disk_keys:type_name -> pstorage.meta.v1.DiskKey
+	9,  // 9: pstorage.meta.v1.Vitals.mirror:type_name -> pstorage.meta.v1.MirrorAddresses
+	0,  // 10: pstorage.meta.v1.ListDaemonsReply.daemons:type_name -> pstorage.meta.v1.Daemon
+	1,  // 11: pstorage.meta.v1.Daemons.Attend:input_type -> pstorage.meta.v1.FromDaemon
+	13, // 12: pstorage.meta.v1.Daemons.ListDaemons:input_type -> pstorage.meta.v1.ListDaemonsRequest
+	15, // 13: pstorage.meta.v1.Daemons.Report:input_type -> pstorage.meta.v1.ReportRequest
+	5,  // 14: pstorage.meta.v1.Daemons.ConfirmStop:input_type -> pstorage.meta.v1.ConfirmStopRequest
+	17, // 15: pstorage.meta.v1.Daemons.CheckRepository:input_type -> pstorage.meta.v1.BackupAccess
+	2,  // 16: pstorage.meta.v1.Daemons.Attend:output_type -> pstorage.meta.v1.ToDaemon
+	14, // 17: pstorage.meta.v1.Daemons.ListDaemons:output_type -> pstorage.meta.v1.ListDaemonsReply
+	12, // 18: pstorage.meta.v1.Daemons.Report:output_type -> pstorage.meta.v1.ReportPart
+	6,  // 19: pstorage.meta.v1.Daemons.ConfirmStop:output_type -> pstorage.meta.v1.ConfirmStopReply
+	7,  // 20: pstorage.meta.v1.Daemons.CheckRepository:output_type -> pstorage.meta.v1.CheckRepositoryReply
+	16, // [16:21] is the sub-list for method output_type
+	11, // [11:16] is the sub-list for method input_type
+	11, // [11:11] is the sub-list for extension type_name
+	11, // [11:11] is the sub-list for extension extendee
+	0,  // [0:11] is the sub-list for field type_name
 }
 
 func init() { file_meta_metapb_daemons_proto_init() }
@@ -1252,7 +1310,7 @@ func file_meta_metapb_daemons_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_meta_metapb_daemons_proto_rawDesc), len(file_meta_metapb_daemons_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   15,
+			NumMessages:   16,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

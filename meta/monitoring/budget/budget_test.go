@@ -10,6 +10,7 @@ import (
 
 	"pstorage/meta/fsm"
 	"pstorage/meta/fsm/fsmpb"
+	"pstorage/meta/leader"
 	"pstorage/meta/metapb"
 	"pstorage/meta/metatest"
 	"pstorage/meta/monitoring/budget"
@@ -136,5 +137,39 @@ func TestTheSnapshotsOfAScheduledVolumeAreReportedFromNinetyPercent(t *testing.T
 		if len(got) != 1 || got[0].Object != "v" || !strings.Contains(got[0].What, "900 of at most 1000") {
 			t.Error(got)
 		}
+	})
+}
+
+func TestATenantIsReportedFromNinetyPercentOfALimit(t *testing.T) {
+	atSite(t, func(s site) {
+		s.Do(&fsmpb.Command{Command: &fsmpb.Command_Create{Create: &fsmpb.CreateNode{Path: "/t", Directory: true}}})
+		token := apiToken("t", 0)
+		token.GetCreateApiToken().Token.Directory, token.GetCreateApiToken().Token.Role = "/t", fsm.RoleProvisioner
+		s.Do(token)
+		limit := func(n uint64) {
+			s.Do(&fsmpb.Command{Command: &fsmpb.Command_SetTenantLimits{SetTenantLimits: &fsmpb.SetTenantLimits{Path: "/t", Set: map[string]uint64{"volumes": n}}}})
+		}
+		l := s.Lead()
+		reports := func(want bool) {
+			t.Helper()
+			time.Sleep(time.Minute)
+			status, err := l.Status(t.Context(), &metapb.StatusRequest{})
+			if got := strings.Contains(status.String(), "Limit tenant t: less than 10% is left of volumes"); err != nil || got != want {
+				t.Errorf("want %v: %v, %v", want, status.GetConditions(), err)
+			}
+		}
+		limit(10)
+		for i := range 9 {
+			reports(false)
+			path := fmt.Sprint("/t/v", i)
+			if err := l.AdmitTenant("/t", leader.TenantCreate, &metapb.CreateRequest{Path: path}); err != nil {
+				t.Fatal(err)
+			}
+			s.Do(&fsmpb.Command{Command: &fsmpb.Command_Create{Create: &fsmpb.CreateNode{Path: path, Size: 1 << 20}}})
+		}
+		reports(true)
+		reports(true)
+		limit(20)
+		reports(false)
 	})
 }

@@ -23,14 +23,19 @@ type Limits struct {
 	mu    sync.Mutex
 	found []health.Condition
 	until time.Time
+
+	tenants tenants
 }
+
+// NoteGrowth has the limits of the tenant at a path checked for as long as it is near one.
+func (l *Limits) NoteGrowth(tenant string) { l.tenants.note(tenant) }
 
 // Conditions is a health.Source.
 func (l *Limits) Conditions(v *fsm.View, add func(health.Condition)) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if now := time.Now(); !now.Before(l.until) {
-		l.found, l.until = count(v, now), now.Add(countInterval)
+		l.found, l.until = append(count(v, now), l.tenants.count(v, now)...), now.Add(countInterval)
 	}
 	for _, c := range l.found {
 		add(c)

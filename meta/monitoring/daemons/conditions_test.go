@@ -29,6 +29,7 @@ type machine struct {
 	mbits   uint32
 	perByte time.Duration // of its narrowest link
 	found   []*metapb.HostProblem
+	mirror  *metapb.MirrorAddresses
 }
 
 func (m *machine) Context() context.Context { return m.ctx }
@@ -46,7 +47,7 @@ func (m *machine) Send(probe *metapb.ToDaemon) error {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	v := &metapb.Vitals{Probe: probe.Probe, ClockUnixUs: time.Now().Add(m.trip/2 + m.ahead).UnixMicro(),
-		CertificateExpiresUnix: m.expires.Unix(), Link: "eth0", LinkMbits: m.mbits, Problems: m.found}
+		CertificateExpiresUnix: m.expires.Unix(), Link: "eth0", LinkMbits: m.mbits, Problems: m.found, Mirror: m.mirror}
 	time.AfterFunc(m.trip+time.Duration(len(probe.Padding))*m.perByte, func() { m.says <- &metapb.FromDaemon{Vitals: v} })
 	return nil
 }

@@ -1,0 +1,67 @@
+package budget
+
+import (
+	"maps"
+	"strings"
+	"sync"
+	"time"
+
+	"pstorage/internal/expiry"
+	"pstorage/meta/fsm"
+	"pstorage/meta/monitoring/health"
+)
+
+// tenants has the tenants whose usage is counted. That visits all of their files, so only those
+// are counted that have grown recently or were near a limit.
+type tenants struct {
+	mu   sync.Mutex
+	grew map[string]time.Time // by path
+}
+
+func (t *tenants) note(path string) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	if t.grew == nil {
+		t.grew = map[string]time.Time{}
+	}
+	t.grew[path] = time.Now()
+}
+
+func (t *tenants) count(v *fsm.View, now time.Time) (found []health.Condition) {
+	t.mu.Lock()
+	all := maps.Clone(t.grew)
+	t.mu.Unlock()
+	for path, grew := range all {
+		if near := nearLimits(v, path); len(near) > 0 {
+			found = append(found, health.Condition{Code: NearCode, Severity: health.Warning, Kind: health.Limit,
+				Object: "tenant " + strings.TrimPrefix(path, "/"), What: "less than 10% is left of " + strings.Join(near, " and "),
+				Advice: "check the usage, and raise the limit if necessary (pstorage quota)"})
+		} else if now.Sub(grew) >= countInterval { // a later request may not have been applied yet
+			t.forget(path, grew)
+		}
+	}
+	return found
+}
+
+func (t *tenants) forget(path string, grew time.Time) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	if t.grew[path].Equal(grew) {
+		delete(t.grew, path)
+	}
+}
+
+// nearLimits omits tasks, which finish by themselves.
+func nearLimits(v *fsm.View, path string) (near []string) {
+	directory, err := v.Lookup(path)
+	if err != nil || !v.IsTenant(path) {
+		return nil
+	}
+	limits, _ := v.TenantLimits(directory)
+	for r, used := range v.TenantUsage(directory).Used {
+		if fsm.TenantResource(r) != fsm.TenantTasks && expiry.Near(used, limits[r]) {
+			near = append(near, fsm.TenantResourceNames[r])
+		}
+	}
+	return near
+}
