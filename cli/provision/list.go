@@ -178,6 +178,9 @@ func (d Disk) Mounted() bool {
 	return present
 }
 
+// IsISCSI reports whether the disk is mounted from a LUN of the kernel's iSCSI initiator.
+func (d Disk) IsISCSI() bool { return drive.MountedDisk(d.Mount).IsISCSI() }
+
 // Attach finds the disk, unlocks it and mounts it, unless it is mounted. It never formats it,
 // and refuses one that another host has mounted since.
 func (d Disk) Attach(ctx context.Context, env *cmdutil.Env, key diskkey.Store) error {

@@ -13,6 +13,13 @@ func GenerateLateServer(dir, serverDir string) error {
 	return writeFile(filepath.Join(dir, ChunkServer(serverDir)+".d", "order.conf"), mountSources, "# This server is on a network file system.\n")
 }
 
+// GenerateServerOnLUN is GenerateLateServer for a server on a disk of disks.list that the iSCSI
+// initiator provides. No mount unit makes that server stop before the logout.
+func GenerateServerOnLUN(dir, serverDir string) error {
+	return writeFile(filepath.Join(dir, ChunkServer(serverDir)+".d", "order.conf"), "/etc/pstorage/disks.list",
+		"[Unit]\nAfter=open-iscsi.service iscsi.service iscsi-shutdown.service blk-availability.service\n")
+}
+
 // GenerateMetadataMounts writes a drop-in to a generator's directory, by which the metadata server
 // starts after local mounts and stops before them. systemd does not order those with "nofail".
 func GenerateMetadataMounts(dir string, mounts []string) error {

@@ -90,9 +90,14 @@ func (d Disk) Present() bool {
 // Instance tells the disk from an earlier one that had its name. It is empty before Linux 5.15.
 func (d Disk) Instance() string { return d.attribute("diskseq") }
 
+const iscsiLUN = "an iSCSI LUN"
+
+// IsISCSI reports whether the kernel's iSCSI initiator provides the disk.
+func (d Disk) IsISCSI() bool { return d != "" && d.NotLocal() == iscsiLUN }
+
 // notLocal has parts of paths in sysfs, and what a disk is that has one of them.
 var notLocal = []struct{ part, what string }{
-	{"/nvme-fabrics/", "a network disk"}, {"/session", "an iSCSI LUN"}, {"/rport-", "a Fibre Channel LUN"},
+	{"/nvme-fabrics/", "a network disk"}, {"/session", iscsiLUN}, {"/rport-", "a Fibre Channel LUN"},
 	{"/usb", "a USB disk"}, {"/rbd/", "a network disk"},
 }
 

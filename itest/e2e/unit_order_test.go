@@ -9,6 +9,8 @@ import (
 	"strings"
 	"syscall"
 	"testing"
+
+	"pstorage/cli/systemd"
 )
 
 const manager = "/lib/systemd/systemd"
@@ -47,6 +49,8 @@ func TestAHostStopsItsClientsBeforeItsServers(t *testing.T) {
 			"san.mount": "pstorage-csd@san-cs.service", "nfs.mount": "pstorage-csd@nfs-cs.service"}},
 		{"with servers on disks that follow the initiator", "open-iscsi.service", map[string]string{
 			"unit.mount": "pstorage-csd@unit-cs.service", "after.mount": "pstorage-csd@after-cs.service"}},
+		{"with a server on a LUN of disks.list", "open-iscsi.service iscsi-shutdown.service", map[string]string{
+			frontEnds: "open-iscsi.service", "open-iscsi.service": "pstorage-csd@lun-cs.service", "iscsi-shutdown.service": "pstorage-csd@lun-cs.service"}},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			graph := bootGraph(t, strings.Join([]string{mds, "pstorage-csd.service", frontEnds, c.enabled}, " "))
@@ -114,10 +118,11 @@ LABEL=c /san ext4 _netdev
 server:/ /nfs nfs4 defaults
 LABEL=d /after ext4 nofail,x-systemd.requires=open-iscsi.service
 `
+	const services = "mds 1 /local/mds\ncs 1025 /local/cs\ncs 1026 /san/cs\ncs 1027 /nfs/cs\ncs 1028 /unit/cs\ncs 1029 /after/cs\ncs 1030 /lun/cs\n"
 	files := map[string]string{
 		"etc/fstab":                                fstab,
 		"etc/pstorage/daemons.env":                 "CLUSTER=pcs1\n",
-		"etc/pstorage/clusters/pcs1/services.list": "mds 1 /local/mds\ncs 1025 /local/cs\ncs 1026 /san/cs\ncs 1027 /nfs/cs\ncs 1028 /unit/cs\ncs 1029 /after/cs\n",
+		"etc/pstorage/clusters/pcs1/services.list": services,
 		"etc/systemd/system/unit.mount":            "[Mount]\nWhat=LABEL=e\nWhere=/unit\nOptions=noatime,_netdev\n",
 		"generated/host.target":                    "[Unit]\nWants=local-fs.target remote-fs.target " + enabled + "\n",
 	}
@@ -129,6 +134,7 @@ LABEL=d /after ext4 nofail,x-systemd.requires=open-iscsi.service
 		must(t, os.WriteFile(filepath.Join(root, name), []byte(text), 0o644))
 	}
 	generated := filepath.Join(root, "generated")
+	must(t, systemd.GenerateServerOnLUN(generated, "/lun/cs")) // the generator finds a LUN only in a guest
 	for _, line := range [][]string{
 		{binary, "install-files", "--destdir", root, "--prefix", "/usr"},
 		{binary, "generator", generated},

@@ -136,6 +136,9 @@ func (o *unlockOptions) attempt(ctx context.Context, env *cmdutil.Env, mounts []
 			errs = append(errs, fmt.Errorf("cannot mount %s: %w", d.Mount, provision.Explain(err)))
 		} else {
 			env.Say("mounted %s", d.Mount)
+			if d.IsISCSI() { // the generator could not see that before the login
+				errs = append(errs, provision.Reload(ctx, env))
+			}
 		}
 	}
 	return errors.Join(errs...)

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"path"
+	"slices"
 	"strconv"
 	"time"
 
@@ -98,9 +99,12 @@ func runGenerator(_ context.Context, env *cmdutil.Env, args []string) error {
 func orderAgainstMounts(env *cmdutil.Env, dir string, servers []systemd.Server) error {
 	fstab, _ := provision.Fstab(env).Mounts() // systemd reports a table that cannot be read
 	mounts := systemd.Mounts{Root: env.Root(), Fstab: fstab}
+	disks, _ := provision.Disks(env) // Users has reported it
 	var errs []error
 	for _, s := range servers {
-		if _, late := mounts.Above(s.Dir); late {
+		if slices.ContainsFunc(disks, func(d provision.Disk) bool { return host.Within(s.Dir, d.Mount) && d.IsISCSI() }) {
+			errs = append(errs, systemd.GenerateServerOnLUN(dir, s.Dir))
+		} else if _, late := mounts.Above(s.Dir); late {
 			errs = append(errs, systemd.GenerateLateServer(dir, s.Dir))
 		}
 	}

@@ -32,7 +32,7 @@ ip link set lo up
 up=$!
 trap 'kill $up; wait $up' EXIT
 for i in $(seq 300); do grep -qx ready %[2]q/ways && break; kill -0 $up; sleep 0.1; done
-%[3]q run %[4]q`, j.Binary, j.Dir, trial.GuestScript, script)
+%[3]q run -f %[1]q %[4]q`, j.Binary, j.Dir, trial.GuestScript, script)
 	command := exec.CommandContext(ctx, "unshare", "-n", "bash", "-c", inside)
 	command.SysProcAttr = &syscall.SysProcAttr{Pdeathsig: syscall.SIGTERM}
 	command.Cancel = func() error { return command.Process.Signal(syscall.SIGTERM) }

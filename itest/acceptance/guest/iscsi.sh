@@ -22,6 +22,13 @@ sync
 before=$(sha256sum < /mnt/data)
 head -c 20M /dev/zero > /mnt/short-lived && sync && rm /mnt/short-lived
 fstrim -v /mnt
+# A chunk server on this LUN must stop before the logout.
+mkdir -p /mnt/cs /tmp/host/etc/pstorage/clusters/pcs1 /tmp/units
+echo CLUSTER=pcs1 > /tmp/host/etc/pstorage/daemons.env
+echo 'cs 1025 /mnt/cs' > /tmp/host/etc/pstorage/clusters/pcs1/services.list
+echo 'pcs1 1 /mnt' > /tmp/host/etc/pstorage/disks.list
+PSTORAGE_ROOT=/tmp/host ./pstorage generator /tmp/units
+grep After=open-iscsi /tmp/units/pstorage-csd@mnt-cs.service.d/order.conf
 umount /mnt
 e2fsck -fn "$d"
 iscsiadm -m node -T $target -p $portal --logout
