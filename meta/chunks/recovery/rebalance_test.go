@@ -85,6 +85,28 @@ func TestASlowNewDiskDoesNotHoldUpAnother(t *testing.T) {
 	})
 }
 
+func TestRebalancingSparesAServerThatKeepsRestarting(t *testing.T) {
+	stage(t, func(t *testing.T, c *scene) {
+		const n = 100
+		c.Config("mds.wd.rebalance", "0")
+		c.addAt("a", "", 0)
+		c.large(n)
+		pulls := c.addPulling("b", 0)
+		for i := range 3 {
+			time.Sleep(30 * time.Second)
+			c.s[1].Stop()
+			time.Sleep(time.Second)
+			if c.s[1].Start(); i == 0 {
+				c.Config("mds.wd.rebalance", "1")
+			}
+		}
+		if moves := pulls.Load(); moves > 0 {
+			t.Errorf("%d replicas have moved to it", moves)
+		}
+		c.Within(90*time.Second, "it has its share once it is stable", func() bool { return c.s[0].Held() <= n*52/100 })
+	})
+}
+
 func TestTheDisksOfAHostShareItsStreams(t *testing.T) {
 	for _, disks := range []int{4, 40} {
 		stage(t, func(t *testing.T, c *scene) {

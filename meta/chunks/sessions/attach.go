@@ -231,7 +231,7 @@ func (r *Registry) admit(stream Stream, s *Session, host Host) error {
 			return err
 		}
 	}
-	s.since = time.Now()
+	s.since, s.cameUnsound = time.Now(), s.unsoundCount() > 0
 	s.markSeen()
 	s.admitted.Store(true)
 	return nil

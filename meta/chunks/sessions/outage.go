@@ -65,6 +65,18 @@ func (r *Registry) DiskFailed(server uint32) bool {
 	return fault != nil && !fault.Hangs
 }
 
+// Unproven reports whether a server has returned from an outage or a crash too recently to count as
+// stable. A new leader knows of a crash only by the unverified replicas.
+func (r *Registry) Unproven(server uint32) bool {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	s := r.sessions[server]
+	if s == nil || !s.admitted.Load() {
+		return true
+	}
+	return (s.cameUnsound || !r.outages[server].since.IsZero()) && s.lastContact().Sub(s.admittedAt()) < stableAfter
+}
+
 // Flapping reports whether a server has been reconnecting for longer than offlineAfter. It is then
 // offline whenever it is down, and gets no replicas while it is up.
 func (r *Registry) Flapping(server uint32, offlineAfter time.Duration) bool {

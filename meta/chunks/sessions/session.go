@@ -60,6 +60,8 @@ type Session struct {
 	folder   *folder
 	created  time.Time
 
+	cameUnsound bool // it had unverified replicas when it attached; set before admitted
+
 	mu        sync.Mutex
 	err       error
 	beat      *metapb.Heartbeat
@@ -292,9 +294,13 @@ func (s *Session) Unsound(limit int) (keys []fsm.ChunkKey) {
 }
 
 // UnsoundCount returns the number of chunks whose replica on this server is not sound.
-func (s *Session) UnsoundCount() (n int) {
+func (s *Session) UnsoundCount() int {
 	s.mu.Lock()
 	defer s.mu.Unlock()
+	return s.unsoundCount()
+}
+
+func (s *Session) unsoundCount() (n int) {
 	for level := ProcessDied; level < levels; level++ {
 		n += s.unsound[level].Len()
 	}
