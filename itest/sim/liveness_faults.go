@@ -96,7 +96,8 @@ func (s *Sim) chooseCasualties(r *rand.Rand) *casualties {
 }
 
 // survivesWithout reports whether the other servers have a usable replica of every chunk, and
-// enough shards of every pack. The leader may remove any surplus replica before it notices a fault.
+// enough shards of every pack. Before it notices a fault, the leader may complete a move, and remove
+// any surplus replica.
 func (s *Sim) survivesWithout(servers []*chunkServer) bool {
 	inCore := func(held []holding) int {
 		return len(slices.DeleteFunc(slices.Clone(held), func(h holding) bool {
@@ -109,7 +110,9 @@ func (s *Sim) survivesWithout(servers []*chunkServer) bool {
 		survives = survives && inCore(held) > 0
 		s.view(func(v *fsm.View) {
 			if norm := int(v.Node(k.File).GetOwn().GetNorm()); norm > 0 { // an encoding raises it only for a while
-				survives = survives && inCore(held) > len(held)-norm
+				var c fsm.Chunk
+				v.Chunk(k, &c)
+				survives = survives && inCore(held) > len(held)+len(c.Syncing)-norm
 			}
 			for _, p := range v.Packs().Of(k) {
 				held, _ := packShards(p, shards)
