@@ -92,7 +92,7 @@ func (l *lives) addHome(i int) {
 
 func (h *home) open(t *rapid.T) {
 	h.s = opened(t, h.m, "cs", Options{})
-	h.s.mergeLast = rapid.IntRange(0, 3).Draw(t, "mergeLast")
+	h.s.mergeLast, h.s.mergeEarly = rapid.IntRange(0, 3).Draw(t, "mergeLast"), 0
 }
 
 func (l *lives) last() uint32 { return l.listed[len(l.listed)-1] }

@@ -341,7 +341,7 @@ func crashAt(t *testing.T, seed uint64, ops []crashOp, step int, power bool) boo
 	h := &history{layer: 1, chunks: map[chunk.ID]*chunkHistory{}, frozen: map[uint32]map[chunk.ID][crashBlocks][]byte{},
 		unflushed: map[uint32]map[chunk.ID][crashBlocks][]byte{}}
 	h.clone = seed%4 < 2
-	s.mergeLast = int(seed % 3)
+	s.mergeLast, s.mergeEarly = int(seed%3), 0
 	m.Dies(step)
 	op, err := runScript(s, h, ops)
 	closed := err == nil

@@ -15,6 +15,9 @@ const (
 	// mergeLast is the most blocks that are moved while no request can use the replica
 	// (Store.mergeLast).
 	mergeLast = 64
+	// mergeEarly is how many rounds move even a few blocks while requests can use the replica, as each
+	// takes three syncs (Store.mergeEarly).
+	mergeEarly = 3
 	// mergeRounds is how many times a merge moves blocks that have changed meanwhile, before it tries
 	// the other direction, or gives up.
 	mergeRounds = 8
@@ -166,9 +169,9 @@ func (f *merging) merge() error {
 		if err := f.begin(); err != nil {
 			return err
 		}
-		for range mergeRounds {
+		for round := range mergeRounds {
 			todo, err := f.todo()
-			if err == nil && len(todo) > f.s.mergeLast {
+			if err == nil && (len(todo) > f.s.mergeLast || len(todo) > 0 && round < f.s.mergeEarly) {
 				err = f.round(todo)
 			} else if err == nil {
 				var done bool
@@ -200,13 +203,14 @@ func (f *merging) choose() error {
 	return err
 }
 
-// begin syncs the target: an earlier process may have moved blocks without syncing them.
+// begin syncs the target: an earlier process may have moved blocks without syncing them. The lower
+// layer is only marked dirty, because round and finish sync it before they rely on it.
 func (f *merging) begin() error {
 	err := f.exclusive(func() error {
 		f.s.markDirty(f.into())
 		return nil
 	})
-	if err == nil {
+	if err == nil && !f.down {
 		err = f.sync(f.into())
 	}
 	return err
@@ -215,7 +219,7 @@ func (f *merging) begin() error {
 // todo returns the blocks that still have to be moved.
 func (f *merging) todo() (blocks []uint32, err error) {
 	err = f.shared(func() error {
-		for block := range f.r.blocks {
+		for block := range f.from().table.present(f.r.blocks) {
 			if f.wants(block) {
 				blocks = append(blocks, block)
 			}
@@ -441,7 +445,7 @@ func (f *merging) sync(l *layer) error {
 	if f.alone {
 		return f.s.syncLocked(l)
 	}
-	return f.s.syncLayer(l)
+	return f.s.syncMany([]*layer{l}, func() {})[0] // many merges run at once, and must not delay flushes
 }
 
 // shared calls do with both layers ready, while clients may read and write. exclusive does so while

@@ -15,7 +15,7 @@ import (
 // cutMerge is a merge with a crash: two layers, the upper of which was not flushed.
 type cutMerge struct {
 	lower, upper uint32 // blocks: the upper's begin with the lower's second
-	last         int    // mergeLast
+	last         int    // mergeLast; unless it is 0, the blocks move under the replica's lock
 	clean        bool   // the upper was flushed after all, and nothing is in the activity log
 	again        bool   // killed, then merged, then without power; else without power at once
 }
@@ -58,7 +58,7 @@ func (c cutMerge) cut(t *testing.T, step int) bool {
 	if c.clean {
 		must(t, s.MarkClean(7, 1, []storeapi.ChunkVersion{{Index: 0, Version: 1}}))
 	}
-	s.mergeLast = c.last
+	s.mergeLast, s.mergeEarly = c.last, 0
 	must(t, s.MarkGone(7, 1, 2))
 	m.Dies(step)
 	err := s.Merge(idA, freely)
@@ -69,7 +69,7 @@ func (c cutMerge) cut(t *testing.T, step int) bool {
 		m.Restart(false)
 		_ = s.Close()
 		s = c.reopened(t, m)
-		s.mergeLast = c.last
+		s.mergeLast, s.mergeEarly = c.last, 0
 		must(t, s.Merge(idA, freely))
 	}
 	m.Restart(true)

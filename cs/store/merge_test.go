@@ -194,7 +194,7 @@ func testMergingGivesSpaceBack(t *testing.T) {
 	} {
 		for _, last := range []int{0, mergeLast} {
 			s, m := memStore(t, idA)
-			s.mergeLast = last
+			s.mergeLast, s.mergeEarly = last, 0
 			if c.lower > 0 {
 				writeLong(t, s, access, 0, pattern(1, int(c.lower)*bs))
 			}
@@ -326,7 +326,7 @@ func testMergesBesideWriters(t *testing.T) {
 
 func mergeBesideWriters(t *testing.T, seed uint64) {
 	s, m := memStore(t, idA)
-	s.mergeLast = int(seed) * 8
+	s.mergeLast, s.mergeEarly = int(seed)*8, 0
 	var gate sync.RWMutex // held alone while a layer is taken: nothing is in flight then (R11wait)
 	layer := uint32(1)
 	var wg sync.WaitGroup

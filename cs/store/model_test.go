@@ -63,7 +63,7 @@ func testStoreBehavesLikeItsModel(t *testing.T) {
 func (d *model) open() {
 	d.s = opened(d.t, d.m, "cs", Options{})
 	d.s.cache.maxFiles, d.s.cache.maxTables = 2, 2*testBlocks*chunk.CodeSize // so that it evicts
-	d.s.mergeLast = rapid.IntRange(0, modelBlocks).Draw(d.t, "mergeLast")
+	d.s.mergeLast, d.s.mergeEarly = rapid.IntRange(0, modelBlocks).Draw(d.t, "mergeLast"), 0
 }
 
 func (d *model) pick(t *rapid.T) (chunk.ID, *modelChunk, storeapi.Access) {

@@ -116,7 +116,7 @@ func (a *again) merge() {
 		must(a.t, a.s.MarkGone(7, a.layers[i], a.layers[i+1]))
 		a.layers = slices.Delete(a.layers, i, i+1)
 	}
-	a.s.mergeLast = a.rnd.IntN(4)
+	a.s.mergeLast, a.s.mergeEarly = a.rnd.IntN(4), 0
 	stopped := errors.New("stopped")
 	err := a.s.Merge(idA, func(int) error {
 		a.change()

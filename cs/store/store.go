@@ -31,6 +31,7 @@ type Store struct {
 	aside        quarantine
 	turn         atomic.Uint64 // of NextToVerify
 	mergeLast    int
+	mergeEarly   int
 	syncs        chan struct{}    // one element for each sync in progress
 	journal      *journal.Journal // nil: none
 	internal     bool             // the journal is an internal one
@@ -220,7 +221,7 @@ func newStore(fsys disk.FS, dir string, o Options) *Store {
 		cache:       cache{maxFiles: o.maxFiles(), maxTables: o.maxTableBytes()},
 		directories: directories{fs: fsys},
 		syncs:       make(chan struct{}, parallelSyncs),
-		intents:     make(chan struct{}, atomicWrites), mergeLast: mergeLast,
+		intents:     make(chan struct{}, atomicWrites), mergeLast: mergeLast, mergeEarly: mergeEarly,
 		files: map[uint64]*file{},
 	}
 	if s.logger == nil {

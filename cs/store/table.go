@@ -101,6 +101,20 @@ func (t *table) own(i uint32) *codePage {
 	return t.pages[i].Load()
 }
 
+// present yields the blocks of a complete table that have a code.
+func (t *table) present(blocks uint32) iter.Seq[uint32] {
+	return func(yield func(uint32) bool) {
+		for first, n := range tableParts(0, blocks) {
+			page := t.pages[first/tablePage].Load()
+			for block := first; block < first+n && page != blankPage; block++ {
+				if littleEndian(page.word(block).Load()) != chunk.Absent && !yield(block) {
+					return
+				}
+			}
+		}
+	}
+}
+
 // isBlank reports whether a complete table has no code at all.
 func (t *table) isBlank() bool {
 	for i := range t.pages {
