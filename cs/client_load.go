@@ -17,6 +17,8 @@ const (
 	busyOps   = 500
 	busyBytes = 16 << 20
 	busyFor   = 300 * time.Millisecond
+	// activeFor is how long any request counts as a sign of clients.
+	activeFor = 2 * time.Second
 	// A rotating disk is saturated far below those rates. It shows in the mean number of requests in
 	// progress. That needs a longer sample, or a single slow request would count.
 	seekingQueue    = 0.5
@@ -65,6 +67,7 @@ type loadMeter struct {
 	mu                       sync.Mutex
 	short, long              loadSample
 	heavyUntil, seekingUntil time.Time
+	activeUntil              time.Time
 }
 
 func newLoadMeter(read func() clientLoad) *loadMeter {
@@ -77,8 +80,12 @@ func (m *loadMeter) level() wire.Load {
 	defer m.mu.Unlock()
 	now := time.Now()
 	if now.Sub(m.short.at) >= loadInterval {
-		if ops, bytes, _ := m.short.advance(m.read(), now); ops > busyOps || bytes > busyBytes {
+		ops, bytes, _ := m.short.advance(m.read(), now)
+		if ops > busyOps || bytes > busyBytes {
 			m.heavyUntil = now.Add(busyFor)
+		}
+		if ops > 0 {
+			m.activeUntil = now.Add(activeFor)
 		}
 	}
 	if now.Sub(m.long.at) >= seekingInterval {
@@ -94,6 +101,15 @@ func (m *loadMeter) level() wire.Load {
 		return wire.Busy
 	}
 	return wire.Light
+}
+
+// active reports whether clients use the server at all. Unlike the level, that does not change when
+// background work slows them down.
+func (m *loadMeter) active() bool {
+	loaded := m.level() != wire.Light
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	return loaded || time.Now().Before(m.activeUntil)
 }
 
 // run samples the load until ctx ends. Otherwise a rebuild would begin with the mean load since the

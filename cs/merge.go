@@ -2,11 +2,15 @@ package cs
 
 import (
 	"context"
+	"errors"
+	"slices"
 	"sync/atomic"
 	"time"
 
 	"pstorage/cs/chunk"
+	"pstorage/cs/storeapi"
 	"pstorage/cs/wire"
+	"pstorage/internal/fanout"
 	"pstorage/internal/retry"
 	"pstorage/meta/metapb"
 )
@@ -19,7 +23,7 @@ const (
 	mergedInterval = 200 * time.Millisecond
 )
 
-// merger merges the layers of deleted snapshots, one replica at a time.
+// merger merges the layers of deleted snapshots, in batches of replicas.
 type merger struct {
 	kick  chan struct{} // capacity 1: there may be layers to merge
 	limit limiter
@@ -47,34 +51,54 @@ func (m *merger) wanted() {
 // merge merges layers until ctx ends. It works without commands, because the store records which
 // layers are gone.
 func (s *Server) merge(ctx context.Context) {
+	pace := &mergePace{clients: s.throttle.clients, openFiles: s.chunkFiles}
 	pass := func() {
 		ready, _ := s.engine.Unmerged(0)
-		for _, id := range ready {
-			if ctx.Err() != nil {
-				return
-			}
-			if deferred := s.merger.deferred.Load(); deferred == nil || *deferred != id {
-				s.mergeReplica(ctx, id)
-			}
+		for len(ready) > 0 && ctx.Err() == nil {
+			n := min(len(ready), pace.begin())
+			pace.end(ctx, s.mergeBatch(ctx, ready[:n]))
+			ready = ready[n:]
 		}
 	}
 	pass()
 	retry.Every(ctx.Done(), mergeInterval, s.merger.kick, pass)
 }
 
-// mergeReplica merges the layers of one replica. After a failure it is tried again later.
-func (s *Server) mergeReplica(ctx context.Context, id chunk.ID) {
+// mergeBatch merges several replicas at once, and returns how long the rate limits delayed that.
+// Those that fail are tried again later.
+func (s *Server) mergeBatch(ctx context.Context, ids []chunk.ID) time.Duration {
+	waited, errs := make([]time.Duration, len(ids)), make([]error, len(ids))
+	merge := func(i int) error {
+		waited[i], errs[i] = s.mergeReplica(ctx, ids[i])
+		return nil
+	}
+	_ = fanout.Run(len(ids), len(ids), merge)
+	for i, id := range ids {
+		if errors.Is(errs[i], storeapi.ErrNoSpace) && len(ids) > 1 { // each merge needs space before it frees more
+			_ = merge(i)
+		}
+		if errs[i] != nil && ctx.Err() == nil {
+			s.log.Warn("cannot merge the replica's layers yet", "chunk", id, "error", errs[i])
+		}
+	}
+	return slices.Max(waited)
+}
+
+// mergeReplica merges the layers of one replica, and returns how long the rate limits delayed that.
+func (s *Server) mergeReplica(ctx context.Context, id chunk.ID) (waited time.Duration, err error) {
+	if deferred := s.merger.deferred.Load(); deferred != nil && *deferred == id {
+		return 0, nil
+	}
 	defer s.throttle.work()()
-	err := s.engine.Merge(id, func(n int) error {
+	err = s.engine.Merge(id, func(n int) error {
 		s.merger.moved.Add(uint64(n))
+		defer func(began time.Time) { waited += time.Since(began) }(time.Now())
 		return s.throttle.wait(ctx, n, wire.Light, &s.merger.limit)
 	})
-	switch {
-	case err == nil:
+	if err == nil {
 		s.count.merged.Add(1)
-	case ctx.Err() == nil:
-		s.log.Warn("cannot merge the replica's layers yet", "chunk", id, "error", err)
 	}
+	return waited, err
 }
 
 // markGone records that a layer is gone: merged into another, or discarded.
