@@ -333,6 +333,13 @@ func (s *Server) openListeners() error {
 		}
 		s.listen = append(s.listen, l)
 	}
+	if at, isTCP := s.listen[0].Addr().(*net.TCPAddr); isTCP {
+		if l, err := s.guard.ListenLocally(at.String()); err != nil {
+			s.log.Warn("cannot open the socket for this host's clients; they will use TCP", "error", err)
+		} else {
+			s.listen = append(s.listen, l)
+		}
+	}
 	return nil
 }
 

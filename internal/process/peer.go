@@ -15,14 +15,25 @@ import (
 // Peer returns the ID of the process that connected to a Unix socket. It returns 0 for other
 // sockets, and for a process outside this PID namespace.
 func Peer(conn syscall.Conn) (pid int) {
+	peer, _ := credentials(conn)
+	return int(peer.Pid)
+}
+
+// PeerUser returns the effective user ID of the process at the other end of a Unix socket.
+func PeerUser(conn syscall.Conn) (uid int, known bool) {
+	peer, known := credentials(conn)
+	return int(peer.Uid), known
+}
+
+func credentials(conn syscall.Conn) (peer unix.Ucred, known bool) {
 	if raw, err := conn.SyscallConn(); err == nil {
 		_ = raw.Control(func(fd uintptr) { // fails if the connection is closed here
-			if peer, err := unix.GetsockoptUcred(int(fd), unix.SOL_SOCKET, unix.SO_PEERCRED); err == nil {
-				pid = int(peer.Pid)
+			if found, err := unix.GetsockoptUcred(int(fd), unix.SOL_SOCKET, unix.SO_PEERCRED); err == nil {
+				peer, known = *found, true
 			}
 		})
 	}
-	return pid
+	return peer, known
 }
 
 // TCPPeer returns the ID of the process that holds the other end of a TCP connection, or 0 if it is

@@ -17,7 +17,8 @@
 //   - A change ends at most one connection to each server, and takes none away before there can be
 //     a better one (Conn.Outdated). Clients repeat their calls on the next connection.
 //
-// Unix sockets stay plain: who may use one, the file's permissions say.
+// A Unix socket with a path is plain, and protected by the file's permissions. A server also has an
+// abstract one, over which the processes of its host authenticate but do not encrypt (local.go).
 //
 // No goroutines but those of the listeners. No locks: the rules are replaced as a whole.
 //

@@ -19,6 +19,7 @@ type Conn struct {
 	guard    *Guard
 	protocol string // "": plain
 	since    time.Time
+	local    bool // see local.go
 }
 
 // Dial opens a session with the chunk server at an address (wire.Dial). The session opens further
@@ -39,6 +40,9 @@ func (g *Guard) Dial(ctx context.Context, address string, hello wire.Hello) (*Co
 }
 
 func (g *Guard) connect(ctx context.Context, address string, hello wire.Hello) (*Conn, error) {
+	if c, err := g.connectLocally(ctx, address, hello); !errors.Is(err, errNotLocal) {
+		return c, err
+	}
 	network, at := wire.Network(address)
 	var d net.Dialer
 	nc, err := d.DialContext(ctx, network, at)
@@ -98,7 +102,7 @@ func (g *Guard) protocol(address string) (string, error) {
 //     and encrypts until then. So this is so once, when everybody has been notified.
 func (c *Conn) Outdated() bool {
 	protocol, err := c.guard.protocol(c.Addr())
-	if err != nil || protocol == "" || protocol == c.protocol || isUnix(c.Addr()) {
+	if err != nil || protocol == "" || protocol == c.protocol || isUnix(c.Addr()) || c.local {
 		return false
 	}
 	settled := c.guard.now.Load().since.Add(settle)

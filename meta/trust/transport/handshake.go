@@ -130,7 +130,7 @@ func (e *Endpoint) explainDates(r refusal) error {
 // answer is the server's side of a handshake. take may refuse a connection that would be good;
 // waits is told whether the server waits for the client.
 func (e *Endpoint) answer(raw net.Conn, access trust.Access, take func(*Conn) error, waits func(bool)) (*Conn, error) {
-	if !e.crc() {
+	if !e.crc() && !staysInHost(raw) {
 		access = access.Without(trust.DataCRC)
 	}
 	config := e.Node.ServerTLS(access)

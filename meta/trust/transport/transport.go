@@ -96,6 +96,12 @@ func (e *Endpoint) mode() Mode {
 // crc tells whether data may be plain after the handshake.
 func (e *Endpoint) crc() bool { return e.CRC != nil && e.CRC() }
 
+// staysInHost reports whether a connection needs no encryption, because it has no wire.
+func staysInHost(raw net.Conn) bool {
+	_, isUnix := raw.LocalAddr().(*net.UnixAddr)
+	return isUnix
+}
+
 // DataProtocol is what to ask a chunk server for.
 func (e *Endpoint) DataProtocol() string {
 	if e.crc() {
@@ -107,7 +113,7 @@ func (e *Endpoint) DataProtocol() string {
 // allowed tells whether a connection may be, as things are now.
 func (e *Endpoint) allowed(c *Conn) error {
 	switch {
-	case c.tls != nil && c.Protocol == trust.DataCRC && !e.crc():
+	case c.tls != nil && c.Protocol == trust.DataCRC && !e.crc() && !staysInHost(c.raw):
 		return ErrCRC
 	case c.tls != nil:
 		return e.Node.Standing(c.Peer)
