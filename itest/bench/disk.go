@@ -41,6 +41,7 @@ var (
 	wideWrite   = job{rw: "randwrite", block: 4 << 10, depth: 32, fsync: 32, volume: wideVolume}
 	unpack      = job{app: unpackApp, frontEnd: nbdFrontEnd, volume: treeVolume}
 	pgbench     = job{app: pgbenchApp, frontEnd: nbdFrontEnd, volume: databaseVolume}
+	commits     = job{scene: undisturbed, volume: tableVolume}
 )
 
 // row is a line of the report. Rows with equal jobs share their measurements.
@@ -76,7 +77,7 @@ var diskRows = []row{
 	{name: "4k read QD1 cold", job: coldRead1, ceph: true, timesBaseline: 1.25, limits: counts{switches: 16}},
 	{name: "4k read QD32 cold", job: coldRead, ceph: true},
 	{name: "128k read QD16 cold", job: largeCold},
-	{name: "1M read QD4 cold", job: streamRead, ceph: true, timesPlain: .85},
+	{name: "1M read QD4 cold", job: streamRead, ceph: true, timesPlain: .9},
 	{name: "4k read QD1 warm", job: warmRead1, timesBaseline: .95},
 	{name: "4k read QD32 warm", job: warmRead32, ceph: true, timesBaseline: .95},
 	{name: "128k read QD16 warm", job: largeWarm, timesBaseline: .95},
@@ -94,6 +95,11 @@ var diskRows = []row{
 	{name: "4k write QD32 fresh clone", job: cloneWrite},
 	{name: "1M read QD1 used clone", job: usedRead, reference: freshRead, referenceName: "fresh clone", timesReference: .5},
 	{name: "4k write QD32 fsync=32 after a snapshot", job: layerWrite, limits: counts{diskFlushes: .4}},
+	{name: "commits", job: commits},
+	{name: "commits after a snapshot", job: commits.in(afterSnapshot), reference: commits, referenceName: "undisturbed", timesReference: .85},
+	{name: "commits after an idle snapshot", job: commits.in(afterIdleSnapshot), reference: commits, referenceName: "undisturbed", timesReference: .85},
+	{name: "commits during a deletion", job: commits.in(duringDeletion), reference: commits, referenceName: "undisturbed", timesReference: .8},
+	{name: "replicas merged by a deletion", job: commits.in(deletionAlone), timesBaseline: 2, limits: counts{diskFlushes: 5}},
 	{name: "4k read QD32 across 512 GiB", job: wideRead, timesBaseline: 2.3},
 	{name: "4k write QD32 fsync=32 across 512 GiB", job: wideWrite, limits: counts{diskFlushes: .6}},
 }

@@ -37,6 +37,7 @@ type job struct {
 	warm                bool          // It reads cached data. Other reads begin with an empty cache.
 	writeCache          bool          // Its LUN acknowledges writes before they are durable.
 	snapshot            bool          // It follows a snapshot of the idle volume.
+	scene               scene         // It runs the model of a database instead.
 	neighbor            *job          // It saturates the disks meanwhile.
 	delay               time.Duration // of the network
 }
@@ -79,7 +80,7 @@ func (j job) beside(neighbor *job) job {
 }
 
 func (j job) String() string {
-	text := cmp.Or(j.app, fmt.Sprintf("%dk %s QD%d", j.block>>10, j.rw, j.depth))
+	text := cmp.Or(j.app, string(j.scene), fmt.Sprintf("%dk %s QD%d", j.block>>10, j.rw, j.depth))
 	add := func(applies bool, word any) {
 		if applies {
 			text += fmt.Sprint(" ", word)
@@ -226,13 +227,16 @@ func (s *site) run(ctx context.Context, c config, j job, duration time.Duration)
 	requests := float64(max(w.requests, 1))
 	o = outcome{flushedIOPS: requests / w.runtime.Seconds(), p99: w.p99, flush: w.flush, written: w.writes * int64(j.block), counts: w.counts(j)}
 	o.iops = o.flushedIOPS
-	if w.writes > 0 && j.fsync == 0 {
+	if w.writes > 0 && j.fsync == 0 && j.scene == "" {
 		o.iops, o.flush = requests/duration.Seconds(), max(0, w.runtime-duration)
 	}
 	return o, err
 }
 
 func (s *site) generate(ctx context.Context, c config, j job, duration time.Duration) (work, error) {
+	if j.scene != "" {
+		return s.runScene(ctx, j.scene)
+	}
 	if j.frontEnd == vhostFrontEnd && s.name != rawName {
 		return s.runVhost(ctx, c, j, duration)
 	}

@@ -131,6 +131,8 @@ func (s *site) startCluster(ctx context.Context, c config, l layout) (err error)
 	}
 	if l.relayed {
 		err = s.moveFrontEnd(ctx, remote)
+	} else if c.remote {
+		err = s.cluster.ForceTCP(ctx)
 	}
 	s.cleanups = append(s.cleanups, s.cluster.Stop)
 	return err

@@ -32,6 +32,7 @@ const (
 	databaseVolume               // has pgbench's tables
 	wideVolume                   // has one block in each wideStride
 	smallVolumes                 // fully written, and all used at once
+	tableVolume                  // has a log, and one page in each tableStride
 )
 
 const smallVolumeCount = 16
@@ -40,11 +41,11 @@ const smallVolumeCount = 16
 const wideStride = 4 << 20
 
 func (v volume) name() string {
-	return [...]string{"main", "light", "empty", "clone", "fresh", "used", "tree", "database", "wide", "small"}[v]
+	return [...]string{"main", "light", "empty", "clone", "fresh", "used", "tree", "database", "wide", "small", "table"}[v]
 }
 
 func (v volume) size(c config) int64 {
-	return [...]int64{c.size, 64 << 20, 1 << 40, c.size, c.size, c.size, 16 << 30, 4 << 30, 512 << 30, 16 << 20}[v]
+	return [...]int64{c.size, 64 << 20, 1 << 40, c.size, c.size, c.size, 16 << 30, 4 << 30, 512 << 30, 16 << 20, tableBytes + logBytes}[v]
 }
 
 // temporary reports whether each run needs a new volume.
@@ -156,6 +157,8 @@ func (s *site) createNamed(ctx context.Context, c config, v volume, name string)
 		return s.createDatabase(ctx, v)
 	case v == wideVolume:
 		return s.sweep(ctx, c, "write", wideStride)
+	case v == tableVolume:
+		return s.withDatabase(ctx, (*modelDatabase).fill)
 	}
 	return nil
 }

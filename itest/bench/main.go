@@ -66,6 +66,7 @@ type config struct {
 	baseline string
 	settings []string // cluster parameters, as NAME=VALUE
 	password bool
+	remote   bool
 	ceph     bool
 	rawFile  bool
 	size     int64
@@ -98,6 +99,7 @@ func run() (err error) {
 		return nil
 	})
 	flag.BoolVar(&c.password, "password", false, "authenticate and encrypt connections in those suites, as a cluster password does")
+	flag.BoolVar(&c.remote, "remote", false, "with -password, use TCP and encryption as between hosts, instead of Unix sockets")
 	flag.BoolVar(&c.rawFile, "raw", true, "also measure a raw file in the suite disk")
 	flag.BoolVar(&c.ceph, "ceph", false, "also measure Ceph RBD in the suite disk")
 	flag.StringVar(&c.image, "image", "", "`FILE` with a raw system disk, which the suite packs compresses")

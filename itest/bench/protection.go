@@ -41,6 +41,9 @@ func protected(ctx context.Context, c config, name string, closed, encrypted boo
 	if closed && !encrypted {
 		_, err = cl.Run(ctx, "encrypt-data", "off")
 	}
+	if closed && encrypted {
+		err = cl.ForceTCP(ctx)
+	}
 	if err == nil {
 		_, err = cl.Run(ctx, "create", "bench", "-s", fmt.Sprint(volumeSize))
 	}

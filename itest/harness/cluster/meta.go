@@ -3,9 +3,12 @@ package cluster
 import (
 	"context"
 	"errors"
+	"fmt"
 	"net"
 	"strconv"
+	"time"
 
+	"pstorage/itest/harness/eventually"
 	"pstorage/meta/client"
 	"pstorage/meta/discovery"
 	"pstorage/meta/metapb"
@@ -35,6 +38,20 @@ func (c *Cluster) SwitchSnapshot(ctx context.Context, path, name string) error {
 			_, err = meta.SwitchSnapshot(ctx, &metapb.SwitchSnapshotRequest{Id: s.Snapshot.Id})
 		}
 		return err
+	})
+}
+
+// AwaitFile waits until a volume has reached a state. Unlike repeated commands, it hardly disturbs
+// a measurement.
+func (c *Cluster) AwaitFile(ctx context.Context, path string, limit time.Duration, reached func(*metapb.FileInfo) bool) error {
+	return c.ask(func(meta *client.Client) error {
+		return eventually.Within(ctx, limit, 50*time.Millisecond, func(ctx context.Context) error {
+			f, err := meta.Lookup(ctx, &metapb.LookupRequest{Path: path})
+			if err == nil && !reached(f) {
+				err = fmt.Errorf("%s has not reached the expected state: %v", path, f)
+			}
+			return err
+		})
 	})
 }
 
