@@ -96,8 +96,8 @@ func (s *Sim) chooseCasualties(r *rand.Rand) *casualties {
 }
 
 // survivesWithout reports whether the other servers have a usable replica of every chunk, and
-// enough shards of every pack. Before it notices a fault, the leader may complete a move, and remove
-// any surplus replica.
+// enough shards of every pack. Before it notices a fault, the leader may complete a move, and
+// remove any surplus replica.
 func (s *Sim) survivesWithout(servers []*chunkServer) bool {
 	inCore := func(held []holding) int {
 		return len(slices.DeleteFunc(slices.Clone(held), func(h holding) bool {

@@ -56,8 +56,8 @@ func (g *Guard) connectLocally(ctx context.Context, address string, hello wire.H
 	return &Conn{Conn: c, guard: g, protocol: proved.Protocol, local: true}, nil
 }
 
-// localFailure lets TCP follow a refusal, because the address may have passed to another host. After
-// a timeout, that would only double the wait for a server that hangs.
+// localFailure lets TCP follow a refusal, because the address may have passed to another host.
+// After a timeout, that would only double the wait for a server that hangs.
 func localFailure(err error) error {
 	if errors.Is(err, context.DeadlineExceeded) || errors.Is(err, os.ErrDeadlineExceeded) {
 		return err
