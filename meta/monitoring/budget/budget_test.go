@@ -154,7 +154,7 @@ func TestATenantIsReportedFromNinetyPercentOfALimit(t *testing.T) {
 			t.Helper()
 			time.Sleep(time.Minute)
 			status, err := l.Status(t.Context(), &metapb.StatusRequest{})
-			if got := strings.Contains(status.String(), "Limit tenant t: less than 10% is left of volumes"); err != nil || got != want {
+			if got := strings.Contains(status.String(), "Limit tenant t: the tenant uses 90% of its volumes"); err != nil || got != want {
 				t.Errorf("want %v: %v, %v", want, status.GetConditions(), err)
 			}
 		}

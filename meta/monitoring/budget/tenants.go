@@ -1,6 +1,7 @@
 package budget
 
 import (
+	"fmt"
 	"maps"
 	"strings"
 	"sync"
@@ -34,7 +35,7 @@ func (t *tenants) count(v *fsm.View, now time.Time) (found []health.Condition) {
 	for path, grew := range all {
 		if near := nearLimits(v, path); len(near) > 0 {
 			found = append(found, health.Condition{Code: NearCode, Severity: health.Warning, Kind: health.Limit,
-				Object: "tenant " + strings.TrimPrefix(path, "/"), What: "less than 10% is left of " + strings.Join(near, " and "),
+				Object: "tenant " + strings.TrimPrefix(path, "/"), What: "the tenant uses " + strings.Join(near, " and "),
 				Advice: "check the usage, and raise the limit if necessary (pstorage quota)"})
 		} else if now.Sub(grew) >= countInterval { // a later request may not have been applied yet
 			t.forget(path, grew)
@@ -60,7 +61,7 @@ func nearLimits(v *fsm.View, path string) (near []string) {
 	limits, _ := v.TenantLimits(directory)
 	for r, used := range v.TenantUsage(directory).Used {
 		if fsm.TenantResource(r) != fsm.TenantTasks && expiry.Near(used, limits[r]) {
-			near = append(near, fsm.TenantResourceNames[r])
+			near = append(near, fmt.Sprintf("%.0f%% of its %s", 100*float64(used)/float64(limits[r]), fsm.TenantResourceNames[r]))
 		}
 	}
 	return near
