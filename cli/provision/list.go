@@ -178,8 +178,11 @@ func (d Disk) Mounted() bool {
 	return present
 }
 
-// IsISCSI reports whether the disk is mounted from a LUN of the kernel's iSCSI initiator.
-func (d Disk) IsISCSI() bool { return drive.MountedDisk(d.Mount).IsISCSI() }
+// OnISCSI returns those of the disks that are mounted from LUNs of the kernel's iSCSI initiator.
+func OnISCSI(disks ...Disk) []Disk {
+	luns := drive.ISCSIMounts()
+	return slices.DeleteFunc(slices.Clone(disks), func(d Disk) bool { return !slices.Contains(luns, d.Mount) })
+}
 
 // Attach finds the disk, unlocks it and mounts it, unless it is mounted. It never formats it,
 // and refuses one that another host has mounted since.

@@ -92,8 +92,17 @@ func (d Disk) Instance() string { return d.attribute("diskseq") }
 
 const iscsiLUN = "an iSCSI LUN"
 
-// IsISCSI reports whether the kernel's iSCSI initiator provides the disk.
-func (d Disk) IsISCSI() bool { return d != "" && d.NotLocal() == iscsiLUN }
+// ISCSIMounts returns the mount points of the disks that the kernel's iSCSI initiator provides.
+func ISCSIMounts() (dirs []string) {
+	all, _ := List() // without sysfs, no disk is known to be a LUN
+	for _, d := range slices.DeleteFunc(all, func(d Disk) bool { return d.NotLocal() != iscsiLUN }) {
+		mounts, _ := d.Mounts()
+		for _, m := range mounts {
+			dirs = append(dirs, m.Dir)
+		}
+	}
+	return dirs
+}
 
 // notLocal has parts of paths in sysfs, and what a disk is that has one of them.
 var notLocal = []struct{ part, what string }{
