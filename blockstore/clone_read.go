@@ -29,10 +29,10 @@ type filler struct {
 // in, since each may wait for a chunk that cannot be reached.
 const maxFills = 4096
 
-// openParent opens the snapshot that a clone reads from. A takeover by recovery needs none, as it
-// reads no data for users.
+// openParent opens the snapshot that a clone reads from. A takeover by recovery needs it only to
+// clear what lies beyond the end of the file (settleLength).
 func (v *Volume) openParent(ctx context.Context, file *metapb.FileInfo) error {
-	if v.opt.brief {
+	if v.opt.brief && file.Capacity <= file.Size {
 		return nil
 	}
 	u, err := v.c.openParent(ctx, file, 0)

@@ -97,7 +97,7 @@ func (c *Client) newVolume(rep *metapb.OpenReply, opt OpenOptions) (*Volume, err
 	v.layer.Store(info.Layers[len(info.Layers)-1])
 	v.gate.progress = make(chan struct{}, 1)
 	v.flusher.v, v.flusher.since = v, c.ends.Load()
-	v.flatten.v, v.flatten.space.v, v.flatten.wanted = v, v, info.Flattening
+	v.flatten.v, v.flatten.space.v, v.flatten.wanted = v, v, info.Flattening && !opt.brief
 	v.packs.v = v
 	v.packs.setAttributes(info.Effective)
 	v.alloc.v, v.alloc.wake = v, make(chan struct{}, 1)

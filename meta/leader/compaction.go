@@ -27,7 +27,7 @@ func (l consolidator) Measure(ctx context.Context, as *metapb.Client, q liveness
 		return nil, errNoCopier
 	}
 	as.Host = successorName
-	return l.consensus.Compactor().Measure(ctx, &successor{l: l.Leader}, as, q)
+	return l.consensus.Compactor().Measure(ctx, newSuccessor(l.Leader, nil), as, q)
 }
 
 // FreezeLayer implements consolidate.Leader. Its snapshot is deleted by the entry that completes

@@ -8,8 +8,6 @@ import (
 	"sync/atomic"
 
 	"google.golang.org/grpc"
-	"google.golang.org/grpc/codes"
-	"google.golang.org/grpc/status"
 
 	"pstorage/meta/config"
 	"pstorage/meta/fsm"
@@ -57,7 +55,7 @@ func (l consolidator) fillHere(ctx context.Context, file uint64, dead *liveness.
 		return 0, err
 	}
 	as := &metapb.Client{Id: binary.BigEndian.AppendUint64([]byte(copierName), file), Incarnation: f.Node.Epoch + 1, Host: successorName}
-	meta := &copier{successor: successor{l: l.Leader, seen: f}}
+	meta := &copier{successor: newSuccessor(l.Leader, f)}
 	if dead == nil {
 		err = l.consensus.FillCopy()(ctx, meta, as, info(f), f.Node.CopyBase, progress)
 	} else {
@@ -89,7 +87,7 @@ func (l consolidator) CheckCopySpace(v *fsm.View, c *fsm.Copy) error {
 
 // copier connects the client that fills a copy to the leader in the same process.
 type copier struct {
-	successor
+	*successor
 	epoch uint64 // of its lease
 }
 
@@ -97,18 +95,6 @@ func (c *copier) Open(ctx context.Context, in *metapb.OpenRequest, _ ...grpc.Cal
 	out, err := c.l.open(ctx, in, func(*fsm.File) error { return nil })
 	c.epoch = out.GetEpoch()
 	return out, err
-}
-
-func (c *copier) OpenSnapshot(ctx context.Context, in *metapb.OpenSnapshotRequest, _ ...grpc.CallOption) (*metapb.OpenSnapshotReply, error) {
-	return c.l.OpenSnapshot(ctx, in)
-}
-
-func (c *copier) Allocate(ctx context.Context, in *metapb.AllocateRequest, _ ...grpc.CallOption) (*metapb.AllocateReply, error) {
-	return c.l.Allocate(ctx, in)
-}
-
-func (c *copier) Orders(context.Context, *metapb.OrdersRequest, ...grpc.CallOption) (grpc.ServerStreamingClient[metapb.Order], error) {
-	return nil, status.Error(codes.Unimplemented, "there are no orders for a copy")
 }
 
 // notCopying keeps users' clients from opening an unfinished copy by its number.

@@ -7,10 +7,13 @@ import (
 	"fmt"
 
 	"google.golang.org/grpc"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
 
 	"pstorage/meta/fsm"
 	"pstorage/meta/fsm/fsmpb"
 	"pstorage/meta/metapb"
+	"pstorage/meta/packpb"
 )
 
 // TakeOver opens a file as a client of recovery's own, fences and reconciles it (R5), and closes
@@ -44,14 +47,29 @@ func (l *Leader) TakesOver() bool { return l.consensus.TakeOver() != nil }
 // TakeOver takes over a file, unless another client has opened it since the caller read it.
 func (l *Leader) TakeOver(ctx context.Context, f *fsm.File) error {
 	as := &metapb.Client{Id: successorID(f.ID), Incarnation: f.Node.Epoch + 1, Host: successorName}
-	return l.consensus.TakeOver()(ctx, &successor{l: l, seen: f}, as, info(f))
+	return l.consensus.TakeOver()(ctx, newSuccessor(l, f), as, info(f))
 }
 
 // successor connects recovery's client to the leader in the same process, and to no other.
 type successor struct {
-	metapb.MetaClient // for the calls that it does not make
+	metapb.MetaClient // refuses the calls that it does not need
 	l                 *Leader
 	seen              *fsm.File
+}
+
+func newSuccessor(l *Leader, seen *fsm.File) *successor {
+	return &successor{MetaClient: metapb.NewMetaClient(noConnection{}), l: l, seen: seen}
+}
+
+// noConnection fails each call.
+type noConnection struct{}
+
+func (noConnection) Invoke(_ context.Context, method string, _, _ any, _ ...grpc.CallOption) error {
+	return status.Errorf(codes.Unimplemented, "the leader's own clients cannot call %s", method)
+}
+
+func (c noConnection) NewStream(ctx context.Context, _ *grpc.StreamDesc, method string, _ ...grpc.CallOption) (grpc.ClientStream, error) {
+	return nil, c.Invoke(ctx, method, nil, nil)
 }
 
 // judge fails if the file was opened since it was read, or a client has a live lease on it.
@@ -99,4 +117,16 @@ func (s *successor) Drop(ctx context.Context, in *metapb.DropRequest, _ ...grpc.
 
 func (s *successor) Status(ctx context.Context, in *metapb.StatusRequest, _ ...grpc.CallOption) (*metapb.StatusReply, error) {
 	return s.l.Status(ctx, in)
+}
+
+func (s *successor) Allocate(ctx context.Context, in *metapb.AllocateRequest, _ ...grpc.CallOption) (*metapb.AllocateReply, error) {
+	return s.l.Allocate(ctx, in)
+}
+
+func (s *successor) OpenSnapshot(ctx context.Context, in *metapb.OpenSnapshotRequest, _ ...grpc.CallOption) (*metapb.OpenSnapshotReply, error) {
+	return s.l.OpenSnapshot(ctx, in)
+}
+
+func (s *successor) GetPack(ctx context.Context, in *packpb.GetPackRequest, _ ...grpc.CallOption) (*packpb.Located, error) {
+	return s.l.GetPack(ctx, in)
 }
