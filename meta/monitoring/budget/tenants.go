@@ -52,7 +52,7 @@ func (t *tenants) forget(path string, grew time.Time) {
 	}
 }
 
-// nearLimits omits tasks, which finish by themselves.
+// nearLimits omits tasks, because they free their slots when they finish.
 func nearLimits(v *fsm.View, path string) (near []string) {
 	directory, err := v.Lookup(path)
 	if err != nil || !v.IsTenant(path) {
