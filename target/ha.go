@@ -57,7 +57,7 @@ func newMovable(cfg *Config, server *nbd.Server, log *slog.Logger) *movable {
 	m := &movable{ha: ha, log: log, volumes: cfg.Registered.LUNs.volumes}
 	if cfg.NBDExports != nil {
 		m.exports = &movingExports{server: server, exports: cfg.NBDExports, log: log, listeners: map[string]net.Listener{}, open: map[string][]*os.File{},
-			followers: map[string][]string{},
+			followers: map[string][]string{}, report: m.look,
 			// An administrator gave the export this address, so others may reach it.
 			listen: func(ctx context.Context, address string) (net.Listener, error) {
 				return listen(ctx, address, true, true)

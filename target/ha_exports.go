@@ -23,6 +23,7 @@ type movingExports struct {
 	server  *nbd.Server
 	exports *NBDExports
 	listen  func(ctx context.Context, address string) (net.Listener, error)
+	report  func() // has the leader told of the present connections
 	log     *slog.Logger
 
 	mu        sync.Mutex
@@ -30,6 +31,22 @@ type movingExports struct {
 	listeners map[string]net.Listener // by name: the exports that are served
 	open      map[string][]*os.File   // sockets of connections that have ended, which are silent
 	followers map[string][]string     // by name: other exports of the same volume that clients have asked for
+}
+
+// reportingListener has each connection reported to the leader at once. The next node resets only
+// those that were reported, and an NBD client has no timer of its own.
+type reportingListener struct {
+	net.Listener
+	report func()
+}
+
+// Accept implements net.Listener.
+func (l *reportingListener) Accept() (net.Conn, error) {
+	c, err := l.Listener.Accept()
+	if err == nil {
+		l.report()
+	}
+	return c, err
 }
 
 // serves reports whether this node serves an export with an address.
@@ -104,7 +121,7 @@ func (m *movingExports) begin(ctx context.Context, e *metapb.Export) error {
 	}
 	m.listeners[e.Name] = l
 	go func() {
-		if err := m.server.Serve(l); err != nil && !errors.Is(err, net.ErrClosed) {
+		if err := m.server.Serve(&reportingListener{l, m.report}); err != nil && !errors.Is(err, net.ErrClosed) {
 			m.log.Error("listener failed", "export", e.Name, "address", at, "error", err)
 		}
 	}()

@@ -5,6 +5,7 @@ import (
 	"io"
 	"net"
 	"strconv"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -86,5 +87,31 @@ func awaitTransmission(t *testing.T, client net.Conn) {
 	var reply [16]byte
 	if _, err := io.ReadFull(client, reply[:]); err != nil {
 		t.Fatal(err)
+	}
+}
+
+func TestEachConnectionToAMovingExportIsReportedBeforeItIsServed(t *testing.T) {
+	_, exports := newChosen(&metapb.Export{Name: "moves", Path: "/a"})
+	var reports atomic.Int32
+	server := nbd.New(nbd.Config{Catalog: exports.Volumes})
+	m := &movingExports{server: server, listeners: map[string]net.Listener{}, report: func() { reports.Add(1) },
+		listen: func(context.Context, string) (net.Listener, error) { return net.Listen("tcp", "127.0.0.1:0") }}
+	if err := m.begin(t.Context(), &metapb.Export{Name: "moves"}); err != nil {
+		t.Fatal(err)
+	}
+	defer func() {
+		if err := server.Shutdown(context.Background()); err != nil {
+			t.Error(err)
+		}
+	}()
+	for want := int32(1); want <= 2; want++ {
+		c, err := net.Dial("tcp", m.listeners["moves"].Addr().String())
+		if err != nil {
+			t.Fatal(err)
+		}
+		if _, err := c.Read(make([]byte, 1)); err != nil || reports.Load() != want {
+			t.Errorf("%d reports at the greeting of connection %d: %v", reports.Load(), want, err)
+		}
+		c.Close()
 	}
 }

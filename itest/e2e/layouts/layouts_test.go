@@ -24,10 +24,6 @@ func TestMain(m *testing.M) { os.Exit(cluster.WithProgram(&program, m.Run)) }
 // maxPause is the longest that a client may wait for a request.
 const maxPause = 15 * time.Second
 
-// minConnectionAge is how long connections carry requests before their host is cut off. The next
-// host resets only those that were reported and logged, and the initiators here send no pings.
-const minConnectionAge = 3 * time.Second
-
 // event is something that happens to a cluster, and is undone.
 type event struct {
 	name string
@@ -94,9 +90,6 @@ func (s *site) undergo(e event) {
 	leader := s.awaitHealthy()
 	owner, witness := s.after(leader, e.owner), s.after(leader, 2+e.witness)
 	s.moveTo(owner)
-	if e.cutsOff {
-		s.awaitRequests(s.writers, int(minConnectionAge/requestPause))
-	}
 	s.report("move before "+e.name, s.all(), false)
 
 	var cutOff []*writer

@@ -4,7 +4,6 @@ import (
 	"net/netip"
 	"slices"
 	"strings"
-	"time"
 
 	"pstorage/meta/fsm"
 	"pstorage/meta/fsm/fsmpb"
@@ -12,13 +11,9 @@ import (
 	"pstorage/meta/services/ha/decide"
 )
 
-// recordInterval is the least time between two entries of the log that only update a node's
-// connections.
-const recordInterval = time.Second
-
 // clients are connected to a resource's addresses. The next node resets them: if they wait for an
-// answer, they would not notice for long that the resource has moved. The log has them too, a
-// little later, for the case that a node and the leader die together.
+// answer, they would not notice for long that the resource has moved. They are logged as soon
+// as they are reported, because a node and the leader may die together.
 type clients struct {
 	generation uint64   // while which they were connected
 	now        []string // "LOCAL REMOTE"
@@ -73,13 +68,11 @@ func (s *Service) recordedClients(r *fsmpb.Resource, node string) (out []string)
 	return out
 }
 
-// connections returns the connections that the log is to have for a node: as it has them, unless it
-// is time for an update. s.mu is held.
+// connections returns the connections that the log is to have for a node. s.mu is held.
 func (s *Service) connections(x *session) (out []string) {
-	if !s.recordsClients || time.Since(x.recorded) < recordInterval {
-		return s.nodes[x.node].GetAttendance().GetConnections()
+	if !s.recordsClients {
+		return nil
 	}
-	x.recorded = time.Now()
 	for _, served := range x.report.GetServing() {
 		if r := s.resources[served.Name]; r != nil && r.Node == x.node {
 			out = append(out, s.clientsOf(r).now...)

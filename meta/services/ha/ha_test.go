@@ -51,9 +51,22 @@ func TestClientsAreResetWhenTheLeaderDiesWithTheirNode(t *testing.T) {
 	inLab(t, func(l *lab) {
 		l.resource("r", 1)
 		first, _ := l.served("r", time.Second)
-		connected := []string{"10.0.0.1:3260 10.0.0.77:40000"}
-		l.boxes[first].set(func() { l.boxes[first].clients = connected })
-		time.Sleep(2 * recordInterval)
+		var connected []string
+		for port := range 3 {
+			connected = append(connected, fmt.Sprint("10.0.0.1:3260 10.0.0.77:4000", port))
+			l.boxes[first].set(func() { l.boxes[first].clients = connected })
+			time.Sleep(510 * time.Millisecond) // one heartbeat
+			s := l.now()
+			if err := s.read(); err != nil {
+				t.Fatal(err)
+			}
+			s.mu.Lock()
+			logged := s.nodes[first].Attendance.Connections
+			s.mu.Unlock()
+			if !slices.Equal(logged, connected) {
+				t.Errorf("after the report of %q, the log has %q", connected, logged)
+			}
+		}
 		l.boxes[first].end()
 		l.lead()
 		second, _ := l.served("r", 2*leader.NodeLease)

@@ -48,7 +48,6 @@ type session struct {
 	withheld  bool      // the last message has not renewed its lease
 
 	linksChanged time.Time
-	recorded     time.Time // when the log was last given its connections
 
 	orders  *hapb.Orders      // the last ones that were sent
 	changed map[string]uint64 // by resource: the number of the orders that had another action for the first time
