@@ -169,7 +169,13 @@ func TestATenantIsReportedFromNinetyPercentOfALimit(t *testing.T) {
 		}
 		reports(true)
 		reports(true)
+		s.Depose()
+		l = s.Lead()
+		reports(true)
 		limit(20)
 		reports(false)
+		limit(10) // no request of the tenant follows
+		time.Sleep(time.Hour)
+		reports(true)
 	})
 }

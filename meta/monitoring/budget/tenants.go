@@ -12,9 +12,15 @@ import (
 	"pstorage/meta/monitoring/health"
 )
 
-// tenants has the tenants whose usage is counted. That visits all of their files, so only those
-// are counted that have grown recently or were near a limit.
+// fullCountInterval is how often all tenants are counted. That finds the growth that no request of
+// a tenant has caused under this leader.
+const fullCountInterval = time.Hour
+
+// tenants has the tenants whose usage is counted. That visits all of their files, so usually only
+// those are counted that have grown recently or were near a limit.
 type tenants struct {
+	nextFull time.Time // guarded by Limits.mu
+
 	mu   sync.Mutex
 	grew map[string]time.Time // by path
 }
@@ -29,6 +35,14 @@ func (t *tenants) note(path string) {
 }
 
 func (t *tenants) count(v *fsm.View, now time.Time) (found []health.Condition) {
+	if !now.Before(t.nextFull) {
+		t.nextFull = now.Add(fullCountInterval)
+		for _, token := range v.APITokens() {
+			if token.Directory != "" {
+				t.note(token.Directory)
+			}
+		}
+	}
 	t.mu.Lock()
 	all := maps.Clone(t.grew)
 	t.mu.Unlock()
