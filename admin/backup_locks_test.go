@@ -77,6 +77,13 @@ func TestAScheduleRenewsTheObjectLocksOfItsPacks(t *testing.T) {
 		}
 		return nil
 	})
+
+	check(server.Client.SetObjectLockConfig(ctx, "locked", new(minio.Governance), new(uint(1)), new(minio.Days)))
+	r := ok(c.OpenRegistered(ctx, "open"))
+	r.RecordRenewal(ctx, c, ok(r.RenewLocks(ctx)))
+	if state = ok(c.RegisteredRepository(ctx, "open")); state.LockedUntil.IsZero() {
+		t.Errorf("after a manual renewal: %+v", state)
+	}
 }
 
 func TestABucketThatIsNotMeantToLockRaisesNoWarning(t *testing.T) {

@@ -23,6 +23,8 @@ import (
 const (
 	// verificationLevel is the metadata level that records verifications.
 	verificationLevel = 13
+	// manualRenewalLevel is the level whose leaders can tell a manual renewal of locks from a job's.
+	manualRenewalLevel = 15
 	// passDuration is how long the verification of all data takes. It fits in any month.
 	passDuration = 27 * 24 * time.Hour
 	// minDailyBytes is the lowest rate of that verification, so that a small repository is read
@@ -107,6 +109,18 @@ func (c *Client) CheckRegistered(ctx context.Context, r *Repository, o repo.Chec
 	}
 	result.Problems = append(result.Problems, v.vanished...)
 	return checkView(result), nil
+}
+
+// RecordRenewal reports the result of RenewLocks to the cluster in which the repository is
+// registered, if any, so that its warnings about locks end at once. A failure is only a warning.
+func (r *Repository) RecordRenewal(ctx context.Context, c *Client, renewed views.BackupLocks) {
+	if r.name == "" || c.requireLevel(ctx, manualRenewalLevel, "renewal") != nil {
+		return
+	}
+	locks := &metapb.RecordVerificationRequest_Locks{UntilUnix: renewed.Until.Unix(), RenewUnix: renewed.Next.Unix(), Manual: true}
+	if err := c.recordVerification(ctx, &metapb.RecordVerificationRequest{Job: &metapb.VerifyJob{Repository: r.name}, Locks: locks}); err != nil {
+		c.notify(Warning, "cannot record the renewal in the cluster: %v", err)
+	}
 }
 
 // RecordDeletion reports deleted backups to the cluster in which the repository is registered, if

@@ -2144,6 +2144,7 @@ type RecordVerificationRequest_Locks struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	UntilUnix     int64                  `protobuf:"varint,1,opt,name=until_unix,json=untilUnix,proto3" json:"until_unix,omitempty"`
 	RenewUnix     int64                  `protobuf:"varint,2,opt,name=renew_unix,json=renewUnix,proto3" json:"renew_unix,omitempty"`
+	Manual        bool                   `protobuf:"varint,3,opt,name=manual,proto3" json:"manual,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2190,6 +2191,13 @@ func (x *RecordVerificationRequest_Locks) GetRenewUnix() int64 {
 		return x.RenewUnix
 	}
 	return 0
+}
+
+func (x *RecordVerificationRequest_Locks) GetManual() bool {
+	if x != nil {
+		return x.Manual
+	}
+	return false
 }
 
 var File_meta_metapb_backups_proto protoreflect.FileDescriptor
@@ -2369,7 +2377,7 @@ const file_meta_metapb_backups_proto_rawDesc = "" +
 	"\x04skip\x18\x02 \x01(\x04R\x04skip\"j\n" +
 	"\x18ListRecordedBackupsReply\x12:\n" +
 	"\abackups\x18\x01 \x03(\v2 .pstorage.meta.v1.RecordedBackupR\abackups\x12\x12\n" +
-	"\x04more\x18\x02 \x01(\bR\x04more\"\xa0\x04\n" +
+	"\x04more\x18\x02 \x01(\bR\x04more\"\xb8\x04\n" +
 	"\x19RecordVerificationRequest\x12-\n" +
 	"\x03job\x18\x01 \x01(\v2\x1b.pstorage.meta.v1.VerifyJobR\x03job\x12:\n" +
 	"\abackups\x18\x02 \x03(\v2 .pstorage.meta.v1.RecordedBackupR\abackups\x12P\n" +
@@ -2381,12 +2389,13 @@ const file_meta_metapb_backups_proto_rawDesc = "" +
 	"\bFindings\x12\x18\n" +
 	"\adamaged\x18\x01 \x01(\rR\adamaged\x12\x18\n" +
 	"\aproblem\x18\x02 \x01(\tR\aproblem\x12\x1a\n" +
-	"\bvanished\x18\x03 \x01(\bR\bvanished\x1aE\n" +
+	"\bvanished\x18\x03 \x01(\bR\bvanished\x1a]\n" +
 	"\x05Locks\x12\x1d\n" +
 	"\n" +
 	"until_unix\x18\x01 \x01(\x03R\tuntilUnix\x12\x1d\n" +
 	"\n" +
-	"renew_unix\x18\x02 \x01(\x03R\trenewUnix2\xdc\t\n" +
+	"renew_unix\x18\x02 \x01(\x03R\trenewUnix\x12\x16\n" +
+	"\x06manual\x18\x03 \x01(\bR\x06manual2\xdc\t\n" +
 	"\aBackups\x12e\n" +
 	"\x13SetBackupRepository\x12,.pstorage.meta.v1.SetBackupRepositoryRequest\x1a .pstorage.meta.v1.BackupsChanged\x12k\n" +
 	"\x16DeleteBackupRepository\x12/.pstorage.meta.v1.DeleteBackupRepositoryRequest\x1a .pstorage.meta.v1.BackupsChanged\x12x\n" +

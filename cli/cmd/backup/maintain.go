@@ -204,6 +204,9 @@ cluster.`,
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			return f.with(cmd, env, func(ctx context.Context, r *admin.Repository) error {
 				locks, err := r.RenewLocks(ctx)
+				if err == nil {
+					r.RecordRenewal(ctx, env.Admin(), locks)
+				}
 				return env.Result(locks, err, "locked %s until %s UTC; renew the locks by %s UTC", english.Count(locks.Objects, "object"),
 					locks.Until.Format(time.DateTime), locks.Next.Format(time.DateTime))
 			})

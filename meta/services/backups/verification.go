@@ -112,13 +112,24 @@ func (s *Service) RecordVerification(ctx context.Context, in *metapb.RecordVerif
 	if p := in.Pass; p != nil {
 		result.Pass = &fsmpb.DataPass{Position: p.Position, Began: p.BeganUnix, Done: p.Done}
 	}
-	if l := in.Locks; l != nil {
+	if l := in.Locks; l != nil && (!l.Manual || s.watchesLocks(in.Job.GetRepository())) {
 		result.Locks = &fsmpb.VerificationResult_Locks{Until: l.UntilUnix, Renew: l.RenewUnix}
 	}
 	_, err = s.leader.Propose(ctx, &fsmpb.Command{Command: &fsmpb.Command_RecordPrune{RecordPrune: &fsmpb.RecordPrune{
 		Repository: in.Job.GetRepository(), Position: min(in.Job.GetPosition(), applied), Now: time.Now().Unix(), Present: applied + 1,
 		Error: fsm.BackupText(in.Error), Verification: result}}})
 	return &metapb.BackupsChanged{}, leader.Status(err)
+}
+
+// watchesLocks reports whether jobs look after a repository's locks. The record of a manual renewal
+// must not start such jobs, which would extend the locks for ever.
+func (s *Service) watchesLocks(repository string) (watches bool) {
+	_ = s.leader.View(func(v *fsm.View) error { // the proposal reports a failure
+		r, err := v.BackupRepository(repository)
+		watches = err == nil && s.mayHaveLocks(r)
+		return nil
+	})
+	return watches
 }
 
 func verificationOut(v *fsmpb.Verification) *metapb.RepositoryVerification {

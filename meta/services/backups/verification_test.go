@@ -226,3 +226,19 @@ func TestADirectoryIsStillBackedUpAfterItsLastFileIsGone(t *testing.T) {
 		s.run("vms/empty/v vms/ vms/db")
 	})
 }
+
+func TestAManualRenewalCountsOnlyForLocksThatJobsWatch(t *testing.T) {
+	inSite(t, func(s *site) {
+		manual := &metapb.RecordVerificationRequest{Job: &metapb.VerifyJob{Repository: "r"},
+			Locks: &metapb.RecordVerificationRequest_Locks{RenewUnix: time.Now().Add(day).Unix(), UntilUnix: time.Now().Add(5 * day).Unix(), Manual: true}}
+		s.report(manual)
+		s.skew = 2 * day
+		s.verification(false)
+
+		s.skew = 0
+		s.report(&metapb.RecordVerificationRequest{Job: &metapb.VerifyJob{Repository: "r"},
+			Locks: &metapb.RecordVerificationRequest_Locks{RenewUnix: time.Now().Add(day).Unix()}})
+		s.report(manual)
+		s.conditions()
+	})
+}
