@@ -2,6 +2,7 @@ package admin
 
 import (
 	"context"
+	"maps"
 	"net/netip"
 	"slices"
 	"strconv"
@@ -23,8 +24,9 @@ const maxClaimWarnings = 10
 
 type clearingClaimsKey struct{}
 
-// ClearingClaims returns a context in which a rollback, rename or deletion clears the claims that
-// it invalidates, if clearing is set. The caller thereby confirms that their clients have stopped.
+// ClearingClaims returns a context in which a rollback, rename, deletion or forced promotion clears
+// the claims that it invalidates, if clearing is set. The caller thereby confirms that their
+// clients have stopped.
 func ClearingClaims(ctx context.Context, clearing bool) context.Context {
 	return context.WithValue(ctx, clearingClaimsKey{}, clearing)
 }
@@ -166,17 +168,44 @@ func invalidating(ctx context.Context, c *Client, r *metapb.ListClaimsRequest, o
 		}
 	}
 	stale, err := findClaims(ctx, c, r, true)
+	settleClaims(ctx, c, stale, err)
+	return nil
+}
+
+// writerClaims returns the stale claims that a forced promotion has given the old primary's
+// writers.
+func writerClaims(ctx context.Context, c *Client, mirror []byte) ([]*metapb.Claim, error) {
+	cluster := c.MirrorSite().Cluster
+	s, err := cluster.Mirror(ctx, mirror)
+	if err != nil || s.GetWriters() == nil || s.Mirror.Base == nil {
+		return nil, err
+	}
+	base, err := cluster.Tree(ctx, mirror, s.Mirror.Base.Id)
+	if err != nil {
+		return nil, err
+	}
+	clients := map[string][]string{} // by name
+	for _, w := range base.GetWriters().GetList() {
+		clients[w.Name] = append(clients[w.Name], w.Client)
+	}
+	stale, err := findClaims(ctx, c, &metapb.ListClaimsRequest{Names: slices.Sorted(maps.Keys(clients))}, true)
+	return slices.DeleteFunc(stale, func(one *metapb.Claim) bool { return !slices.Contains(clients[one.Name], one.Client) }), err
+}
+
+// settleClaims clears the claims that an operation has invalidated, or names their clients. err is
+// that of their lookup. It is only a warning, because the operation itself has succeeded.
+func settleClaims(ctx context.Context, c *Client, stale []*metapb.Claim, err error) {
+	clearing := isClearingClaims(ctx)
 	if err == nil && clearing {
 		err = clearClaims(ctx, c, stale)
 	}
-	if err != nil { // the operation itself has succeeded
+	if err != nil {
 		c.notify(Warning, `%v; check "pstorage claims list"`, err)
 	} else if !clearing {
 		warnOfClaims(c, stale)
 	} else {
 		reportCleared(c, stale)
 	}
-	return nil
 }
 
 func reportCleared(c *Client, all []*metapb.Claim) {

@@ -329,11 +329,17 @@ func (p *MirrorPlan) RemoveQuestion() string {
 }
 
 // ForcePromoteMirror makes this site primary with its last complete snapshot, without the peer.
+// It names the clients that were writing at the peer, or clears their claims (ClearingClaims).
 func (c *Client) ForcePromoteMirror(ctx context.Context, p *MirrorPlan) (views.Mirror, error) {
 	if p == nil {
 		return views.Mirror{}, errNoPlan
 	}
-	return c.afterPromotion(ctx, p.Mirror.Name, c.MirrorSite().Promote(ctx, p.id, true))
+	m, err := c.afterPromotion(ctx, p.Mirror.Name, c.MirrorSite().Promote(ctx, p.id, true))
+	if err == nil {
+		stale, err := writerClaims(ctx, c, p.id)
+		settleClaims(ctx, c, stale, err)
+	}
+	return m, err
 }
 
 // ResyncMirror lets the peer replace the volumes of this demoted site. The writes that only this

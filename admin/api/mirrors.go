@@ -149,6 +149,7 @@ func (c *caller) demoteMirror(ctx context.Context, in *struct{ MirrorPath }) (*l
 
 func (c *caller) promoteMirror(ctx context.Context, in *struct {
 	MirrorPath
+	ClaimClearing
 	Force bool `query:"force" doc:"Do not contact the peer. Writes that were not replicated are missing here."`
 }) (*reply[Mirror], error) {
 	plan, err := c.planMirror(ctx, in.Mirror)
@@ -156,7 +157,7 @@ func (c *caller) promoteMirror(ctx context.Context, in *struct {
 	case err != nil:
 		return nil, err
 	case in.Force:
-		return mirrorReply(c.admin.ForcePromoteMirror(ctx, plan))
+		return mirrorReply(c.admin.ForcePromoteMirror(in.clearing(ctx), plan))
 	}
 	return mirrorReply(c.admin.PromoteMirror(ctx, in.Mirror))
 }

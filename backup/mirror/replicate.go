@@ -277,7 +277,7 @@ func (r *replication) send(ctx context.Context, l *link, st *mirrorpb.Status) er
 			return err
 		}
 	}
-	return r.commit(ctx, l, m)
+	return r.commit(ctx, l, m, nil)
 }
 
 // newOffer returns an offer of the first unsent point, without its volumes.
@@ -286,9 +286,9 @@ func newOffer(st *mirrorpb.Status) *mirrorpb.Offer {
 	return &mirrorpb.Offer{Mirror: m.Id, Name: m.Name, Settings: m.Settings, Term: m.Term, Base: m.Base.GetId(), Point: p.Id, Age: st.Now - p.Taken}
 }
 
-func (r *replication) commit(ctx context.Context, l *link, m *mirrorpb.Mirror) error {
+func (r *replication) commit(ctx context.Context, l *link, m *mirrorpb.Mirror, writers *mirrorpb.Writers) error {
 	p := m.Unsent[0]
-	if _, err := ask(ctx, l, l.Commit, &peerpb.CommitRequest{Mirror: m.Id, Point: p.Id, Generation: p.Generation}); err != nil {
+	if _, err := ask(ctx, l, l.Commit, &peerpb.CommitRequest{Mirror: m.Id, Point: p.Id, Generation: p.Generation, Writers: writers}); err != nil {
 		return err
 	}
 	r.progressed = true

@@ -146,6 +146,9 @@ func (s *service) Commit(ctx context.Context, in *peerpb.CommitRequest) (*peerpb
 	if st.Generation != nil {
 		commit.Generation = in.Generation
 	}
+	if st.Writers != nil && len(in.Writers.GetList()) > 0 {
+		commit.Writers = in.Writers
+	}
 	return &peerpb.Empty{}, s.stepIdle(ctx, st, commit)
 }
 

@@ -111,7 +111,7 @@ func (r *replication) sendTree(ctx context.Context, l *link, st *mirrorpb.Status
 		return err
 	}
 	r.revision = stamped.Mirror.Revision
-	return r.commit(ctx, l, m)
+	return r.commit(ctx, l, m, stamped.Writers)
 }
 
 // delta describes what the receiver lacks of a member.

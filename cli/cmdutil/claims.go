@@ -6,7 +6,7 @@ import (
 	"pstorage/admin"
 )
 
-// WithClaimsFlag adds --clear-claims to a command that rolls back, renames or deletes data.
+// WithClaimsFlag adds --clear-claims to a command that replaces, renames or deletes data.
 func WithClaimsFlag(cmd *cobra.Command) *cobra.Command {
 	clearing := cmd.Flags().Bool("clear-claims", false, "confirm that the clients with claims to the old data have stopped")
 	run := cmd.RunE

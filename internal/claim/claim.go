@@ -31,6 +31,10 @@ type Claim struct {
 // Unknown is the Data of a claim to data that no longer exists under any name.
 const Unknown = "unknown"
 
+// LocalPrefix, with the host's boot ID, stands for the local NBD clients whose processes a front
+// end cannot see.
+const LocalPrefix = "local:"
+
 // Data identifies the contents of a volume, which a rollback replaces.
 func Data(volume [16]byte, contents uint64) string { return fmt.Sprintf("%x %d", volume, contents) }
 

@@ -96,7 +96,7 @@ const (
 	// snapshot_name).
 	AliasLevel = 15
 	// ClaimLevel: claims record their names, and refusals have an index (clientClaimTable). A forced
-	// promotion marks its volumes (Node.taken_over).
+	// promotion marks its volumes and blocks their writers (Node.taken_over, Tree.writers).
 	ClaimLevel = 15
 )
 

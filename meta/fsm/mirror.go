@@ -203,7 +203,7 @@ func (s *mirrorStep) advance(c *mirrorpb.Change) error {
 	case *mirrorpb.Change_Begin:
 		return s.begin(step.Begin)
 	case *mirrorpb.Change_Commit:
-		return s.commit(step.Commit, c.Generation)
+		return s.commit(step.Commit, c.Generation, c.Writers)
 	case *mirrorpb.Change_Discard:
 		return s.discard()
 	}

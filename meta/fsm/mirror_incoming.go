@@ -212,7 +212,7 @@ func (s *mirrorStep) prepare(e, earlier *mirrorpb.Entry, temporaryName string) (
 }
 
 // commitTree gives the site the entries of the incoming tree, and takes their snapshots.
-func (s *mirrorStep) commitTree(point []byte, taken int64) (*mirrorpb.Point, error) {
+func (s *mirrorStep) commitTree(point []byte, taken int64, writers *mirrorpb.Writers) (*mirrorpb.Point, error) {
 	if _, err := s.idleVolumes(); err != nil {
 		return nil, err
 	}
@@ -233,8 +233,8 @@ func (s *mirrorStep) commitTree(point []byte, taken int64) (*mirrorpb.Point, err
 		e.Local.Snapshot, e.Local.IdleEpoch = snapshot.Id, snapshot.IdleEpoch
 		e.Uuid = s.uuidOf(snapshot.File, s.node(snapshot.File))
 	}
-	s.m.Partial = false
-	return s.putTree(point, t, taken), nil
+	s.m.Partial, t.Writers = false, writers
+	return s.putTree(point, t, taken), checkWriters(writers)
 }
 
 // discardTree rolls back the members of the base, and deletes the new ones.

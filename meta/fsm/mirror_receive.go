@@ -213,13 +213,13 @@ func (s *mirrorStep) checkpoint(c *mirrorpb.Change_Checkpoint) error {
 }
 
 // commit makes the incoming point the base of all volumes at once (R21commit).
-func (s *mirrorStep) commit(point []byte, generation uint64) error {
+func (s *mirrorStep) commit(point []byte, generation uint64, writers *mirrorpb.Writers) error {
 	if !s.receives(point) || slices.ContainsFunc(s.allProgress(s.m), func(p *mirrorpb.Incoming_Progress) bool { return !p.GetDone() }) {
 		return changedMeanwhile(s.m)
 	}
 	take := s.takePoint
 	if s.m.Trees {
-		take = s.commitTree
+		take = func(point []byte, taken int64) (*mirrorpb.Point, error) { return s.commitTree(point, taken, writers) }
 	}
 	base, err := take(point, s.m.Incoming.Point.Taken)
 	if err != nil {

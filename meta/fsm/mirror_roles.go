@@ -44,6 +44,9 @@ func (s *mirrorStep) promote(c *mirrorpb.Change_Promote) error {
 	if s.m.Partial {
 		return refusef("mirror %s lacks volumes that were deleted here before mirror resync; wait until the peer has sent them", s.m.Name)
 	}
+	if c.GetForce() && s.m.Role == mirrorpb.Role_SECONDARY {
+		s.blockWriters()
+	}
 	s.m.Role, s.m.Consent, s.m.Requested = mirrorpb.Role_PRIMARY, false, s.m.Revision
 	if s.m.Incoming == nil {
 		s.markEntries(nil)
@@ -52,20 +55,6 @@ func (s *mirrorStep) promote(c *mirrorpb.Change_Promote) error {
 	s.recallDeletedNamed()
 	s.clearOutcome()
 	return s.raiseTerm(c.GetPeerTerm())
-}
-
-// markTakenOver records whether a promotion may have dropped writes. The claims of their clients
-// are at the other site, so front ends must recognize those clients by other means.
-func (s *mirrorStep) markTakenOver(forced bool) {
-	if s.level() < ClaimLevel {
-		return
-	}
-	for _, e := range s.mirrorEntries(s.m) {
-		if n := s.node(e.ID); n.TakenOver != forced {
-			n.TakenOver = forced
-			s.putNode(e.ID, n)
-		}
-	}
 }
 
 // raiseTerm gives a primary a term above the peer's. The sites never choose the same one.

@@ -151,6 +151,9 @@ func (l *Leader) ChangeMirror(ctx context.Context, in *mirrorpb.Change) (*mirror
 				return fsm.ErrUnknownMirror
 			}
 			out, err = l.mirrorStatus(v, m, in.GetCheckpoint() != nil || in.GetReport() != nil)
+			if in.GetStamp() != nil && out.Writers != nil {
+				out.Writers = fsm.ClaimsOf(v).Writers(m)
+			}
 			return err
 		})
 	}
@@ -176,6 +179,9 @@ func (l *Leader) mirrorStatus(v *fsm.View, m *mirrorpb.Mirror, brief bool) (s *m
 	}
 	if v.KnowsScrubs() {
 		s.Generation = &generation
+	}
+	if v.Level() >= fsm.ClaimLevel {
+		s.Writers = &mirrorpb.Writers{}
 	}
 	if job := l.jobs.Status(mirrorpb.JobKind, hex.EncodeToString(m.Id)); job.Running {
 		s.Host, s.Done, s.Total = job.Host, job.Done, job.Total

@@ -1435,6 +1435,7 @@ type Change struct {
 	Pairing    []byte                 `protobuf:"bytes,4,opt,name=pairing,proto3" json:"pairing,omitempty"`                                                                             // set if the step is taken for the peer
 	Generation uint64                 `protobuf:"varint,5,opt,name=generation,proto3" json:"generation,omitempty"`                                                                      // of the point, for stamp, confirm and commit; needs metadata level 13
 	Secrets    map[string][]byte      `protobuf:"bytes,610,rep,name=secrets,proto3" json:"secrets,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"` // for commit, set by the leader: sealed random secrets for missing CHAP accounts
+	Writers    *Writers               `protobuf:"bytes,800,opt,name=writers,proto3" json:"writers,omitempty"`                                                                           // for commit
 	// Types that are valid to be assigned to Step:
 	//
 	//	*Change_Create_
@@ -1534,6 +1535,13 @@ func (x *Change) GetGeneration() uint64 {
 func (x *Change) GetSecrets() map[string][]byte {
 	if x != nil {
 		return x.Secrets
+	}
+	return nil
+}
+
+func (x *Change) GetWriters() *Writers {
+	if x != nil {
+		return x.Writers
 	}
 	return nil
 }
@@ -1923,6 +1931,7 @@ type Status struct {
 	Tree          *Tree                  `protobuf:"bytes,9,opt,name=tree,proto3" json:"tree,omitempty"`                    // of the requested point, if the mirror has it
 	Notices       []string               `protobuf:"bytes,10,rep,name=notices,proto3" json:"notices,omitempty"`             // about deleted volumes and omitted exports
 	Progress      *Incoming_Progress     `protobuf:"bytes,11,opt,name=progress,proto3" json:"progress,omitempty"`           // of the requested member, if the mirror is receiving it
+	Writers       *Writers               `protobuf:"bytes,12,opt,name=writers,proto3" json:"writers,omitempty"`             // absent below metadata level 15, and empty except in the reply to stamp
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2030,6 +2039,13 @@ func (x *Status) GetNotices() []string {
 func (x *Status) GetProgress() *Incoming_Progress {
 	if x != nil {
 		return x.Progress
+	}
+	return nil
+}
+
+func (x *Status) GetWriters() *Writers {
+	if x != nil {
+		return x.Writers
 	}
 	return nil
 }
@@ -3049,7 +3065,7 @@ const file_meta_mirrorpb_mirror_proto_rawDesc = "" +
 	"\x03age\x18\a \x01(\x03R\x03age\x12\x14\n" +
 	"\x05paths\x18\b \x03(\tR\x05paths\x12\x14\n" +
 	"\x05sizes\x18\t \x03(\x04R\x05sizes\x12-\n" +
-	"\x04tree\x18\xd8\x04 \x01(\v2\x18.pstorage.mirror.v1.TreeR\x04tree\"\xf4\x12\n" +
+	"\x04tree\x18\xd8\x04 \x01(\v2\x18.pstorage.mirror.v1.TreeR\x04tree\"\xac\x13\n" +
 	"\x06Change\x12\x10\n" +
 	"\x03now\x18\x01 \x01(\x03R\x03now\x12\x16\n" +
 	"\x06mirror\x18\x02 \x01(\fR\x06mirror\x12\x1a\n" +
@@ -3058,7 +3074,8 @@ const file_meta_mirrorpb_mirror_proto_rawDesc = "" +
 	"\n" +
 	"generation\x18\x05 \x01(\x04R\n" +
 	"generation\x12B\n" +
-	"\asecrets\x18\xe2\x04 \x03(\v2'.pstorage.mirror.v1.Change.SecretsEntryR\asecrets\x12;\n" +
+	"\asecrets\x18\xe2\x04 \x03(\v2'.pstorage.mirror.v1.Change.SecretsEntryR\asecrets\x126\n" +
+	"\awriters\x18\xa0\x06 \x01(\v2\x1b.pstorage.mirror.v1.WritersR\awriters\x12;\n" +
 	"\x06create\x18\n" +
 	" \x01(\v2!.pstorage.mirror.v1.Change.CreateH\x00R\x06create\x120\n" +
 	"\x03set\x18\v \x01(\v2\x1c.pstorage.mirror.v1.SettingsH\x00R\x03set\x12<\n" +
@@ -3129,7 +3146,7 @@ const file_meta_mirrorpb_mirror_proto_rawDesc = "" +
 	"\fSecretsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\fR\x05value:\x028\x01B\x06\n" +
-	"\x04step\"\xe4\x03\n" +
+	"\x04step\"\x9b\x04\n" +
 	"\x06Status\x122\n" +
 	"\x06mirror\x18\x01 \x01(\v2\x1a.pstorage.mirror.v1.MirrorR\x06mirror\x12;\n" +
 	"\avolumes\x18\x02 \x03(\v2!.pstorage.mirror.v1.Status.VolumeR\avolumes\x12\x10\n" +
@@ -3144,7 +3161,8 @@ const file_meta_mirrorpb_mirror_proto_rawDesc = "" +
 	"\x04tree\x18\t \x01(\v2\x18.pstorage.mirror.v1.TreeR\x04tree\x12\x18\n" +
 	"\anotices\x18\n" +
 	" \x03(\tR\anotices\x12A\n" +
-	"\bprogress\x18\v \x01(\v2%.pstorage.mirror.v1.Incoming.ProgressR\bprogress\x1aD\n" +
+	"\bprogress\x18\v \x01(\v2%.pstorage.mirror.v1.Incoming.ProgressR\bprogress\x125\n" +
+	"\awriters\x18\f \x01(\v2\x1b.pstorage.mirror.v1.WritersR\awriters\x1aD\n" +
 	"\x06Volume\x12\x12\n" +
 	"\x04path\x18\x01 \x01(\tR\x04path\x12\x12\n" +
 	"\x04file\x18\x02 \x01(\x04R\x04file\x12\x12\n" +
@@ -3219,6 +3237,7 @@ var file_meta_mirrorpb_mirror_proto_goTypes = []any{
 	(*Status_Volume)(nil),      // 33: pstorage.mirror.v1.Status.Volume
 	(*Export)(nil),             // 34: pstorage.mirror.v1.Export
 	(*Tree)(nil),               // 35: pstorage.mirror.v1.Tree
+	(*Writers)(nil),            // 36: pstorage.mirror.v1.Writers
 }
 var file_meta_mirrorpb_mirror_proto_depIdxs = []int32{
 	7,  // 0: pstorage.mirror.v1.ListPeersReply.peers:type_name -> pstorage.mirror.v1.Peer
@@ -3245,47 +3264,49 @@ var file_meta_mirrorpb_mirror_proto_depIdxs = []int32{
 	10, // 21: pstorage.mirror.v1.Offer.settings:type_name -> pstorage.mirror.v1.Settings
 	35, // 22: pstorage.mirror.v1.Offer.tree:type_name -> pstorage.mirror.v1.Tree
 	32, // 23: pstorage.mirror.v1.Change.secrets:type_name -> pstorage.mirror.v1.Change.SecretsEntry
-	24, // 24: pstorage.mirror.v1.Change.create:type_name -> pstorage.mirror.v1.Change.Create
-	10, // 25: pstorage.mirror.v1.Change.set:type_name -> pstorage.mirror.v1.Settings
-	31, // 26: pstorage.mirror.v1.Change.request:type_name -> pstorage.mirror.v1.Change.Empty
-	26, // 27: pstorage.mirror.v1.Change.compare:type_name -> pstorage.mirror.v1.Change.Compare
-	15, // 28: pstorage.mirror.v1.Change.yield:type_name -> pstorage.mirror.v1.Summary
-	27, // 29: pstorage.mirror.v1.Change.promote:type_name -> pstorage.mirror.v1.Change.Promote
-	31, // 30: pstorage.mirror.v1.Change.consent:type_name -> pstorage.mirror.v1.Change.Empty
-	16, // 31: pstorage.mirror.v1.Change.begin:type_name -> pstorage.mirror.v1.Offer
-	28, // 32: pstorage.mirror.v1.Change.checkpoint:type_name -> pstorage.mirror.v1.Change.Checkpoint
-	31, // 33: pstorage.mirror.v1.Change.discard:type_name -> pstorage.mirror.v1.Change.Empty
-	29, // 34: pstorage.mirror.v1.Change.report:type_name -> pstorage.mirror.v1.Change.Report
-	30, // 35: pstorage.mirror.v1.Change.clone:type_name -> pstorage.mirror.v1.Change.Clone
-	31, // 36: pstorage.mirror.v1.Change.remove:type_name -> pstorage.mirror.v1.Change.Empty
-	31, // 37: pstorage.mirror.v1.Change.use_trees:type_name -> pstorage.mirror.v1.Change.Empty
-	31, // 38: pstorage.mirror.v1.Change.capture:type_name -> pstorage.mirror.v1.Change.Empty
-	25, // 39: pstorage.mirror.v1.Change.add_tree:type_name -> pstorage.mirror.v1.Change.AddTree
-	31, // 40: pstorage.mirror.v1.Change.accept_unmirrored:type_name -> pstorage.mirror.v1.Change.Empty
-	13, // 41: pstorage.mirror.v1.Status.mirror:type_name -> pstorage.mirror.v1.Mirror
-	33, // 42: pstorage.mirror.v1.Status.volumes:type_name -> pstorage.mirror.v1.Status.Volume
-	35, // 43: pstorage.mirror.v1.Status.tree:type_name -> pstorage.mirror.v1.Tree
-	23, // 44: pstorage.mirror.v1.Status.progress:type_name -> pstorage.mirror.v1.Incoming.Progress
-	7,  // 45: pstorage.mirror.v1.PeerChange.Add.peer:type_name -> pstorage.mirror.v1.Peer
-	10, // 46: pstorage.mirror.v1.Change.Create.settings:type_name -> pstorage.mirror.v1.Settings
-	35, // 47: pstorage.mirror.v1.Change.AddTree.tree:type_name -> pstorage.mirror.v1.Tree
-	23, // 48: pstorage.mirror.v1.Change.Checkpoint.progress:type_name -> pstorage.mirror.v1.Incoming.Progress
-	1,  // 49: pstorage.mirror.v1.Change.Report.standoff:type_name -> pstorage.mirror.v1.Standoff
-	3,  // 50: pstorage.mirror.v1.Mirrors.ListPeers:input_type -> pstorage.mirror.v1.ListPeersRequest
-	3,  // 51: pstorage.mirror.v1.Mirrors.ListPeerKeys:input_type -> pstorage.mirror.v1.ListPeersRequest
-	8,  // 52: pstorage.mirror.v1.Mirrors.ChangePeer:input_type -> pstorage.mirror.v1.PeerChange
-	5,  // 53: pstorage.mirror.v1.Mirrors.ListMirrors:input_type -> pstorage.mirror.v1.ListMirrorsRequest
-	17, // 54: pstorage.mirror.v1.Mirrors.ChangeMirror:input_type -> pstorage.mirror.v1.Change
-	4,  // 55: pstorage.mirror.v1.Mirrors.ListPeers:output_type -> pstorage.mirror.v1.ListPeersReply
-	4,  // 56: pstorage.mirror.v1.Mirrors.ListPeerKeys:output_type -> pstorage.mirror.v1.ListPeersReply
-	4,  // 57: pstorage.mirror.v1.Mirrors.ChangePeer:output_type -> pstorage.mirror.v1.ListPeersReply
-	6,  // 58: pstorage.mirror.v1.Mirrors.ListMirrors:output_type -> pstorage.mirror.v1.ListMirrorsReply
-	18, // 59: pstorage.mirror.v1.Mirrors.ChangeMirror:output_type -> pstorage.mirror.v1.Status
-	55, // [55:60] is the sub-list for method output_type
-	50, // [50:55] is the sub-list for method input_type
-	50, // [50:50] is the sub-list for extension type_name
-	50, // [50:50] is the sub-list for extension extendee
-	0,  // [0:50] is the sub-list for field type_name
+	36, // 24: pstorage.mirror.v1.Change.writers:type_name -> pstorage.mirror.v1.Writers
+	24, // 25: pstorage.mirror.v1.Change.create:type_name -> pstorage.mirror.v1.Change.Create
+	10, // 26: pstorage.mirror.v1.Change.set:type_name -> pstorage.mirror.v1.Settings
+	31, // 27: pstorage.mirror.v1.Change.request:type_name -> pstorage.mirror.v1.Change.Empty
+	26, // 28: pstorage.mirror.v1.Change.compare:type_name -> pstorage.mirror.v1.Change.Compare
+	15, // 29: pstorage.mirror.v1.Change.yield:type_name -> pstorage.mirror.v1.Summary
+	27, // 30: pstorage.mirror.v1.Change.promote:type_name -> pstorage.mirror.v1.Change.Promote
+	31, // 31: pstorage.mirror.v1.Change.consent:type_name -> pstorage.mirror.v1.Change.Empty
+	16, // 32: pstorage.mirror.v1.Change.begin:type_name -> pstorage.mirror.v1.Offer
+	28, // 33: pstorage.mirror.v1.Change.checkpoint:type_name -> pstorage.mirror.v1.Change.Checkpoint
+	31, // 34: pstorage.mirror.v1.Change.discard:type_name -> pstorage.mirror.v1.Change.Empty
+	29, // 35: pstorage.mirror.v1.Change.report:type_name -> pstorage.mirror.v1.Change.Report
+	30, // 36: pstorage.mirror.v1.Change.clone:type_name -> pstorage.mirror.v1.Change.Clone
+	31, // 37: pstorage.mirror.v1.Change.remove:type_name -> pstorage.mirror.v1.Change.Empty
+	31, // 38: pstorage.mirror.v1.Change.use_trees:type_name -> pstorage.mirror.v1.Change.Empty
+	31, // 39: pstorage.mirror.v1.Change.capture:type_name -> pstorage.mirror.v1.Change.Empty
+	25, // 40: pstorage.mirror.v1.Change.add_tree:type_name -> pstorage.mirror.v1.Change.AddTree
+	31, // 41: pstorage.mirror.v1.Change.accept_unmirrored:type_name -> pstorage.mirror.v1.Change.Empty
+	13, // 42: pstorage.mirror.v1.Status.mirror:type_name -> pstorage.mirror.v1.Mirror
+	33, // 43: pstorage.mirror.v1.Status.volumes:type_name -> pstorage.mirror.v1.Status.Volume
+	35, // 44: pstorage.mirror.v1.Status.tree:type_name -> pstorage.mirror.v1.Tree
+	23, // 45: pstorage.mirror.v1.Status.progress:type_name -> pstorage.mirror.v1.Incoming.Progress
+	36, // 46: pstorage.mirror.v1.Status.writers:type_name -> pstorage.mirror.v1.Writers
+	7,  // 47: pstorage.mirror.v1.PeerChange.Add.peer:type_name -> pstorage.mirror.v1.Peer
+	10, // 48: pstorage.mirror.v1.Change.Create.settings:type_name -> pstorage.mirror.v1.Settings
+	35, // 49: pstorage.mirror.v1.Change.AddTree.tree:type_name -> pstorage.mirror.v1.Tree
+	23, // 50: pstorage.mirror.v1.Change.Checkpoint.progress:type_name -> pstorage.mirror.v1.Incoming.Progress
+	1,  // 51: pstorage.mirror.v1.Change.Report.standoff:type_name -> pstorage.mirror.v1.Standoff
+	3,  // 52: pstorage.mirror.v1.Mirrors.ListPeers:input_type -> pstorage.mirror.v1.ListPeersRequest
+	3,  // 53: pstorage.mirror.v1.Mirrors.ListPeerKeys:input_type -> pstorage.mirror.v1.ListPeersRequest
+	8,  // 54: pstorage.mirror.v1.Mirrors.ChangePeer:input_type -> pstorage.mirror.v1.PeerChange
+	5,  // 55: pstorage.mirror.v1.Mirrors.ListMirrors:input_type -> pstorage.mirror.v1.ListMirrorsRequest
+	17, // 56: pstorage.mirror.v1.Mirrors.ChangeMirror:input_type -> pstorage.mirror.v1.Change
+	4,  // 57: pstorage.mirror.v1.Mirrors.ListPeers:output_type -> pstorage.mirror.v1.ListPeersReply
+	4,  // 58: pstorage.mirror.v1.Mirrors.ListPeerKeys:output_type -> pstorage.mirror.v1.ListPeersReply
+	4,  // 59: pstorage.mirror.v1.Mirrors.ChangePeer:output_type -> pstorage.mirror.v1.ListPeersReply
+	6,  // 60: pstorage.mirror.v1.Mirrors.ListMirrors:output_type -> pstorage.mirror.v1.ListMirrorsReply
+	18, // 61: pstorage.mirror.v1.Mirrors.ChangeMirror:output_type -> pstorage.mirror.v1.Status
+	57, // [57:62] is the sub-list for method output_type
+	52, // [52:57] is the sub-list for method input_type
+	52, // [52:52] is the sub-list for extension type_name
+	52, // [52:52] is the sub-list for extension extendee
+	0,  // [0:52] is the sub-list for field type_name
 }
 
 func init() { file_meta_mirrorpb_mirror_proto_init() }

@@ -75,7 +75,7 @@ func (x Entry_Kind) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use Entry_Kind.Descriptor instead.
 func (Entry_Kind) EnumDescriptor() ([]byte, []int) {
-	return file_meta_mirrorpb_tree_proto_rawDescGZIP(), []int{1, 0}
+	return file_meta_mirrorpb_tree_proto_rawDescGZIP(), []int{2, 0}
 }
 
 // Tree is everything that a point consists of, except for the data in chunks. It needs metadata level 13.
@@ -93,6 +93,7 @@ type Tree struct {
 	Above         []*Entry               `protobuf:"bytes,3,rep,name=above,proto3" json:"above,omitempty"`
 	Targets       []*Target              `protobuf:"bytes,4,rep,name=targets,proto3" json:"targets,omitempty"`
 	MarkedTargets bool                   `protobuf:"varint,790,opt,name=marked_targets,json=markedTargets,proto3" json:"marked_targets,omitempty"` // a top-level volume has a marked serial number; an older site reveals itself by refusing this
+	Writers       *Writers               `protobuf:"bytes,800,opt,name=writers,proto3" json:"writers,omitempty"`                                   // of the primary when it committed the point; only a received tree has them
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -162,6 +163,58 @@ func (x *Tree) GetMarkedTargets() bool {
 	return false
 }
 
+func (x *Tree) GetWriters() *Writers {
+	if x != nil {
+		return x.Writers
+	}
+	return nil
+}
+
+// Writers are the clients that have claims to a mirror's volumes at its primary site.
+type Writers struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	List          []*Writers_Writer      `protobuf:"bytes,1,rep,name=list,proto3" json:"list,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Writers) Reset() {
+	*x = Writers{}
+	mi := &file_meta_mirrorpb_tree_proto_msgTypes[1]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Writers) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Writers) ProtoMessage() {}
+
+func (x *Writers) ProtoReflect() protoreflect.Message {
+	mi := &file_meta_mirrorpb_tree_proto_msgTypes[1]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Writers.ProtoReflect.Descriptor instead.
+func (*Writers) Descriptor() ([]byte, []int) {
+	return file_meta_mirrorpb_tree_proto_rawDescGZIP(), []int{1}
+}
+
+func (x *Writers) GetList() []*Writers_Writer {
+	if x != nil {
+		return x.List
+	}
+	return nil
+}
+
 type Entry struct {
 	state           protoimpl.MessageState `protogen:"open.v1"`
 	Path            string                 `protobuf:"bytes,1,opt,name=path,proto3" json:"path,omitempty"`
@@ -191,7 +244,7 @@ type Entry struct {
 
 func (x *Entry) Reset() {
 	*x = Entry{}
-	mi := &file_meta_mirrorpb_tree_proto_msgTypes[1]
+	mi := &file_meta_mirrorpb_tree_proto_msgTypes[2]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -203,7 +256,7 @@ func (x *Entry) String() string {
 func (*Entry) ProtoMessage() {}
 
 func (x *Entry) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_mirrorpb_tree_proto_msgTypes[1]
+	mi := &file_meta_mirrorpb_tree_proto_msgTypes[2]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -216,7 +269,7 @@ func (x *Entry) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Entry.ProtoReflect.Descriptor instead.
 func (*Entry) Descriptor() ([]byte, []int) {
-	return file_meta_mirrorpb_tree_proto_rawDescGZIP(), []int{1}
+	return file_meta_mirrorpb_tree_proto_rawDescGZIP(), []int{2}
 }
 
 func (x *Entry) GetPath() string {
@@ -382,7 +435,7 @@ type Posix struct {
 
 func (x *Posix) Reset() {
 	*x = Posix{}
-	mi := &file_meta_mirrorpb_tree_proto_msgTypes[2]
+	mi := &file_meta_mirrorpb_tree_proto_msgTypes[3]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -394,7 +447,7 @@ func (x *Posix) String() string {
 func (*Posix) ProtoMessage() {}
 
 func (x *Posix) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_mirrorpb_tree_proto_msgTypes[2]
+	mi := &file_meta_mirrorpb_tree_proto_msgTypes[3]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -407,7 +460,7 @@ func (x *Posix) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Posix.ProtoReflect.Descriptor instead.
 func (*Posix) Descriptor() ([]byte, []int) {
-	return file_meta_mirrorpb_tree_proto_rawDescGZIP(), []int{2}
+	return file_meta_mirrorpb_tree_proto_rawDescGZIP(), []int{3}
 }
 
 func (x *Posix) GetMode() uint32 {
@@ -480,7 +533,7 @@ type Attributes struct {
 
 func (x *Attributes) Reset() {
 	*x = Attributes{}
-	mi := &file_meta_mirrorpb_tree_proto_msgTypes[3]
+	mi := &file_meta_mirrorpb_tree_proto_msgTypes[4]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -492,7 +545,7 @@ func (x *Attributes) String() string {
 func (*Attributes) ProtoMessage() {}
 
 func (x *Attributes) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_mirrorpb_tree_proto_msgTypes[3]
+	mi := &file_meta_mirrorpb_tree_proto_msgTypes[4]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -505,7 +558,7 @@ func (x *Attributes) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Attributes.ProtoReflect.Descriptor instead.
 func (*Attributes) Descriptor() ([]byte, []int) {
-	return file_meta_mirrorpb_tree_proto_rawDescGZIP(), []int{3}
+	return file_meta_mirrorpb_tree_proto_rawDescGZIP(), []int{4}
 }
 
 func (x *Attributes) GetNorm() uint32 {
@@ -610,7 +663,7 @@ type Schedule struct {
 
 func (x *Schedule) Reset() {
 	*x = Schedule{}
-	mi := &file_meta_mirrorpb_tree_proto_msgTypes[4]
+	mi := &file_meta_mirrorpb_tree_proto_msgTypes[5]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -622,7 +675,7 @@ func (x *Schedule) String() string {
 func (*Schedule) ProtoMessage() {}
 
 func (x *Schedule) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_mirrorpb_tree_proto_msgTypes[4]
+	mi := &file_meta_mirrorpb_tree_proto_msgTypes[5]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -635,7 +688,7 @@ func (x *Schedule) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Schedule.ProtoReflect.Descriptor instead.
 func (*Schedule) Descriptor() ([]byte, []int) {
-	return file_meta_mirrorpb_tree_proto_rawDescGZIP(), []int{4}
+	return file_meta_mirrorpb_tree_proto_rawDescGZIP(), []int{5}
 }
 
 func (x *Schedule) GetHourly() uint32 {
@@ -673,7 +726,7 @@ type Export struct {
 
 func (x *Export) Reset() {
 	*x = Export{}
-	mi := &file_meta_mirrorpb_tree_proto_msgTypes[5]
+	mi := &file_meta_mirrorpb_tree_proto_msgTypes[6]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -685,7 +738,7 @@ func (x *Export) String() string {
 func (*Export) ProtoMessage() {}
 
 func (x *Export) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_mirrorpb_tree_proto_msgTypes[5]
+	mi := &file_meta_mirrorpb_tree_proto_msgTypes[6]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -698,7 +751,7 @@ func (x *Export) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Export.ProtoReflect.Descriptor instead.
 func (*Export) Descriptor() ([]byte, []int) {
-	return file_meta_mirrorpb_tree_proto_rawDescGZIP(), []int{5}
+	return file_meta_mirrorpb_tree_proto_rawDescGZIP(), []int{6}
 }
 
 func (x *Export) GetName() string {
@@ -758,7 +811,7 @@ type Target struct {
 
 func (x *Target) Reset() {
 	*x = Target{}
-	mi := &file_meta_mirrorpb_tree_proto_msgTypes[6]
+	mi := &file_meta_mirrorpb_tree_proto_msgTypes[7]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -770,7 +823,7 @@ func (x *Target) String() string {
 func (*Target) ProtoMessage() {}
 
 func (x *Target) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_mirrorpb_tree_proto_msgTypes[6]
+	mi := &file_meta_mirrorpb_tree_proto_msgTypes[7]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -783,7 +836,7 @@ func (x *Target) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Target.ProtoReflect.Descriptor instead.
 func (*Target) Descriptor() ([]byte, []int) {
-	return file_meta_mirrorpb_tree_proto_rawDescGZIP(), []int{6}
+	return file_meta_mirrorpb_tree_proto_rawDescGZIP(), []int{7}
 }
 
 func (x *Target) GetName() string {
@@ -851,7 +904,7 @@ type Lun struct {
 
 func (x *Lun) Reset() {
 	*x = Lun{}
-	mi := &file_meta_mirrorpb_tree_proto_msgTypes[7]
+	mi := &file_meta_mirrorpb_tree_proto_msgTypes[8]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -863,7 +916,7 @@ func (x *Lun) String() string {
 func (*Lun) ProtoMessage() {}
 
 func (x *Lun) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_mirrorpb_tree_proto_msgTypes[7]
+	mi := &file_meta_mirrorpb_tree_proto_msgTypes[8]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -876,7 +929,7 @@ func (x *Lun) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Lun.ProtoReflect.Descriptor instead.
 func (*Lun) Descriptor() ([]byte, []int) {
-	return file_meta_mirrorpb_tree_proto_rawDescGZIP(), []int{7}
+	return file_meta_mirrorpb_tree_proto_rawDescGZIP(), []int{8}
 }
 
 func (x *Lun) GetTarget() string {
@@ -935,6 +988,58 @@ func (x *Lun) GetMarked() bool {
 	return false
 }
 
+type Writers_Writer struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Name          string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
+	Client        string                 `protobuf:"bytes,2,opt,name=client,proto3" json:"client,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Writers_Writer) Reset() {
+	*x = Writers_Writer{}
+	mi := &file_meta_mirrorpb_tree_proto_msgTypes[9]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Writers_Writer) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Writers_Writer) ProtoMessage() {}
+
+func (x *Writers_Writer) ProtoReflect() protoreflect.Message {
+	mi := &file_meta_mirrorpb_tree_proto_msgTypes[9]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Writers_Writer.ProtoReflect.Descriptor instead.
+func (*Writers_Writer) Descriptor() ([]byte, []int) {
+	return file_meta_mirrorpb_tree_proto_rawDescGZIP(), []int{1, 0}
+}
+
+func (x *Writers_Writer) GetName() string {
+	if x != nil {
+		return x.Name
+	}
+	return ""
+}
+
+func (x *Writers_Writer) GetClient() string {
+	if x != nil {
+		return x.Client
+	}
+	return ""
+}
+
 // Local is never sent.
 type Entry_Local struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -949,7 +1054,7 @@ type Entry_Local struct {
 
 func (x *Entry_Local) Reset() {
 	*x = Entry_Local{}
-	mi := &file_meta_mirrorpb_tree_proto_msgTypes[8]
+	mi := &file_meta_mirrorpb_tree_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -961,7 +1066,7 @@ func (x *Entry_Local) String() string {
 func (*Entry_Local) ProtoMessage() {}
 
 func (x *Entry_Local) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_mirrorpb_tree_proto_msgTypes[8]
+	mi := &file_meta_mirrorpb_tree_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -974,7 +1079,7 @@ func (x *Entry_Local) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Entry_Local.ProtoReflect.Descriptor instead.
 func (*Entry_Local) Descriptor() ([]byte, []int) {
-	return file_meta_mirrorpb_tree_proto_rawDescGZIP(), []int{1, 0}
+	return file_meta_mirrorpb_tree_proto_rawDescGZIP(), []int{2, 0}
 }
 
 func (x *Entry_Local) GetSnapshot() []byte {
@@ -1022,7 +1127,7 @@ type Target_Portal struct {
 
 func (x *Target_Portal) Reset() {
 	*x = Target_Portal{}
-	mi := &file_meta_mirrorpb_tree_proto_msgTypes[11]
+	mi := &file_meta_mirrorpb_tree_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1034,7 +1139,7 @@ func (x *Target_Portal) String() string {
 func (*Target_Portal) ProtoMessage() {}
 
 func (x *Target_Portal) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_mirrorpb_tree_proto_msgTypes[11]
+	mi := &file_meta_mirrorpb_tree_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1047,7 +1152,7 @@ func (x *Target_Portal) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Target_Portal.ProtoReflect.Descriptor instead.
 func (*Target_Portal) Descriptor() ([]byte, []int) {
-	return file_meta_mirrorpb_tree_proto_rawDescGZIP(), []int{6, 0}
+	return file_meta_mirrorpb_tree_proto_rawDescGZIP(), []int{7, 0}
 }
 
 func (x *Target_Portal) GetAddress() string {
@@ -1075,7 +1180,7 @@ type Target_PortGroup struct {
 
 func (x *Target_PortGroup) Reset() {
 	*x = Target_PortGroup{}
-	mi := &file_meta_mirrorpb_tree_proto_msgTypes[12]
+	mi := &file_meta_mirrorpb_tree_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1087,7 +1192,7 @@ func (x *Target_PortGroup) String() string {
 func (*Target_PortGroup) ProtoMessage() {}
 
 func (x *Target_PortGroup) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_mirrorpb_tree_proto_msgTypes[12]
+	mi := &file_meta_mirrorpb_tree_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1100,7 +1205,7 @@ func (x *Target_PortGroup) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Target_PortGroup.ProtoReflect.Descriptor instead.
 func (*Target_PortGroup) Descriptor() ([]byte, []int) {
-	return file_meta_mirrorpb_tree_proto_rawDescGZIP(), []int{6, 1}
+	return file_meta_mirrorpb_tree_proto_rawDescGZIP(), []int{7, 1}
 }
 
 func (x *Target_PortGroup) GetId() uint32 {
@@ -1128,13 +1233,19 @@ var File_meta_mirrorpb_tree_proto protoreflect.FileDescriptor
 
 const file_meta_mirrorpb_tree_proto_rawDesc = "" +
 	"\n" +
-	"\x18meta/mirrorpb/tree.proto\x12\x12pstorage.mirror.v1\"\xe6\x01\n" +
+	"\x18meta/mirrorpb/tree.proto\x12\x12pstorage.mirror.v1\"\x9e\x02\n" +
 	"\x04Tree\x12\x1a\n" +
 	"\bfollowed\x18\x01 \x03(\tR\bfollowed\x123\n" +
 	"\aentries\x18\x02 \x03(\v2\x19.pstorage.mirror.v1.EntryR\aentries\x12/\n" +
 	"\x05above\x18\x03 \x03(\v2\x19.pstorage.mirror.v1.EntryR\x05above\x124\n" +
 	"\atargets\x18\x04 \x03(\v2\x1a.pstorage.mirror.v1.TargetR\atargets\x12&\n" +
-	"\x0emarked_targets\x18\x96\x06 \x01(\bR\rmarkedTargets\"\xb3\b\n" +
+	"\x0emarked_targets\x18\x96\x06 \x01(\bR\rmarkedTargets\x126\n" +
+	"\awriters\x18\xa0\x06 \x01(\v2\x1b.pstorage.mirror.v1.WritersR\awriters\"w\n" +
+	"\aWriters\x126\n" +
+	"\x04list\x18\x01 \x03(\v2\".pstorage.mirror.v1.Writers.WriterR\x04list\x1a4\n" +
+	"\x06Writer\x12\x12\n" +
+	"\x04name\x18\x01 \x01(\tR\x04name\x12\x16\n" +
+	"\x06client\x18\x02 \x01(\tR\x06client\"\xb3\b\n" +
 	"\x05Entry\x12\x12\n" +
 	"\x04path\x18\x01 \x01(\tR\x04path\x122\n" +
 	"\x04kind\x18\x02 \x01(\x0e2\x1e.pstorage.mirror.v1.Entry.KindR\x04kind\x12\x14\n" +
@@ -1264,44 +1375,48 @@ func file_meta_mirrorpb_tree_proto_rawDescGZIP() []byte {
 }
 
 var file_meta_mirrorpb_tree_proto_enumTypes = make([]protoimpl.EnumInfo, 1)
-var file_meta_mirrorpb_tree_proto_msgTypes = make([]protoimpl.MessageInfo, 13)
+var file_meta_mirrorpb_tree_proto_msgTypes = make([]protoimpl.MessageInfo, 15)
 var file_meta_mirrorpb_tree_proto_goTypes = []any{
 	(Entry_Kind)(0),          // 0: pstorage.mirror.v1.Entry.Kind
 	(*Tree)(nil),             // 1: pstorage.mirror.v1.Tree
-	(*Entry)(nil),            // 2: pstorage.mirror.v1.Entry
-	(*Posix)(nil),            // 3: pstorage.mirror.v1.Posix
-	(*Attributes)(nil),       // 4: pstorage.mirror.v1.Attributes
-	(*Schedule)(nil),         // 5: pstorage.mirror.v1.Schedule
-	(*Export)(nil),           // 6: pstorage.mirror.v1.Export
-	(*Target)(nil),           // 7: pstorage.mirror.v1.Target
-	(*Lun)(nil),              // 8: pstorage.mirror.v1.Lun
-	(*Entry_Local)(nil),      // 9: pstorage.mirror.v1.Entry.Local
-	nil,                      // 10: pstorage.mirror.v1.Entry.LabelsEntry
-	nil,                      // 11: pstorage.mirror.v1.Posix.AttributesEntry
-	(*Target_Portal)(nil),    // 12: pstorage.mirror.v1.Target.Portal
-	(*Target_PortGroup)(nil), // 13: pstorage.mirror.v1.Target.PortGroup
+	(*Writers)(nil),          // 2: pstorage.mirror.v1.Writers
+	(*Entry)(nil),            // 3: pstorage.mirror.v1.Entry
+	(*Posix)(nil),            // 4: pstorage.mirror.v1.Posix
+	(*Attributes)(nil),       // 5: pstorage.mirror.v1.Attributes
+	(*Schedule)(nil),         // 6: pstorage.mirror.v1.Schedule
+	(*Export)(nil),           // 7: pstorage.mirror.v1.Export
+	(*Target)(nil),           // 8: pstorage.mirror.v1.Target
+	(*Lun)(nil),              // 9: pstorage.mirror.v1.Lun
+	(*Writers_Writer)(nil),   // 10: pstorage.mirror.v1.Writers.Writer
+	(*Entry_Local)(nil),      // 11: pstorage.mirror.v1.Entry.Local
+	nil,                      // 12: pstorage.mirror.v1.Entry.LabelsEntry
+	nil,                      // 13: pstorage.mirror.v1.Posix.AttributesEntry
+	(*Target_Portal)(nil),    // 14: pstorage.mirror.v1.Target.Portal
+	(*Target_PortGroup)(nil), // 15: pstorage.mirror.v1.Target.PortGroup
 }
 var file_meta_mirrorpb_tree_proto_depIdxs = []int32{
-	2,  // 0: pstorage.mirror.v1.Tree.entries:type_name -> pstorage.mirror.v1.Entry
-	2,  // 1: pstorage.mirror.v1.Tree.above:type_name -> pstorage.mirror.v1.Entry
-	7,  // 2: pstorage.mirror.v1.Tree.targets:type_name -> pstorage.mirror.v1.Target
-	0,  // 3: pstorage.mirror.v1.Entry.kind:type_name -> pstorage.mirror.v1.Entry.Kind
-	3,  // 4: pstorage.mirror.v1.Entry.posix:type_name -> pstorage.mirror.v1.Posix
-	4,  // 5: pstorage.mirror.v1.Entry.attributes:type_name -> pstorage.mirror.v1.Attributes
-	10, // 6: pstorage.mirror.v1.Entry.labels:type_name -> pstorage.mirror.v1.Entry.LabelsEntry
-	5,  // 7: pstorage.mirror.v1.Entry.schedule:type_name -> pstorage.mirror.v1.Schedule
-	6,  // 8: pstorage.mirror.v1.Entry.exports:type_name -> pstorage.mirror.v1.Export
-	8,  // 9: pstorage.mirror.v1.Entry.lun:type_name -> pstorage.mirror.v1.Lun
-	9,  // 10: pstorage.mirror.v1.Entry.local:type_name -> pstorage.mirror.v1.Entry.Local
-	6,  // 11: pstorage.mirror.v1.Entry.snapshot_exports:type_name -> pstorage.mirror.v1.Export
-	11, // 12: pstorage.mirror.v1.Posix.attributes:type_name -> pstorage.mirror.v1.Posix.AttributesEntry
-	12, // 13: pstorage.mirror.v1.Target.portals:type_name -> pstorage.mirror.v1.Target.Portal
-	13, // 14: pstorage.mirror.v1.Target.groups:type_name -> pstorage.mirror.v1.Target.PortGroup
-	15, // [15:15] is the sub-list for method output_type
-	15, // [15:15] is the sub-list for method input_type
-	15, // [15:15] is the sub-list for extension type_name
-	15, // [15:15] is the sub-list for extension extendee
-	0,  // [0:15] is the sub-list for field type_name
+	3,  // 0: pstorage.mirror.v1.Tree.entries:type_name -> pstorage.mirror.v1.Entry
+	3,  // 1: pstorage.mirror.v1.Tree.above:type_name -> pstorage.mirror.v1.Entry
+	8,  // 2: pstorage.mirror.v1.Tree.targets:type_name -> pstorage.mirror.v1.Target
+	2,  // 3: pstorage.mirror.v1.Tree.writers:type_name -> pstorage.mirror.v1.Writers
+	10, // 4: pstorage.mirror.v1.Writers.list:type_name -> pstorage.mirror.v1.Writers.Writer
+	0,  // 5: pstorage.mirror.v1.Entry.kind:type_name -> pstorage.mirror.v1.Entry.Kind
+	4,  // 6: pstorage.mirror.v1.Entry.posix:type_name -> pstorage.mirror.v1.Posix
+	5,  // 7: pstorage.mirror.v1.Entry.attributes:type_name -> pstorage.mirror.v1.Attributes
+	12, // 8: pstorage.mirror.v1.Entry.labels:type_name -> pstorage.mirror.v1.Entry.LabelsEntry
+	6,  // 9: pstorage.mirror.v1.Entry.schedule:type_name -> pstorage.mirror.v1.Schedule
+	7,  // 10: pstorage.mirror.v1.Entry.exports:type_name -> pstorage.mirror.v1.Export
+	9,  // 11: pstorage.mirror.v1.Entry.lun:type_name -> pstorage.mirror.v1.Lun
+	11, // 12: pstorage.mirror.v1.Entry.local:type_name -> pstorage.mirror.v1.Entry.Local
+	7,  // 13: pstorage.mirror.v1.Entry.snapshot_exports:type_name -> pstorage.mirror.v1.Export
+	13, // 14: pstorage.mirror.v1.Posix.attributes:type_name -> pstorage.mirror.v1.Posix.AttributesEntry
+	14, // 15: pstorage.mirror.v1.Target.portals:type_name -> pstorage.mirror.v1.Target.Portal
+	15, // 16: pstorage.mirror.v1.Target.groups:type_name -> pstorage.mirror.v1.Target.PortGroup
+	17, // [17:17] is the sub-list for method output_type
+	17, // [17:17] is the sub-list for method input_type
+	17, // [17:17] is the sub-list for extension type_name
+	17, // [17:17] is the sub-list for extension extendee
+	0,  // [0:17] is the sub-list for field type_name
 }
 
 func init() { file_meta_mirrorpb_tree_proto_init() }
@@ -1315,7 +1430,7 @@ func file_meta_mirrorpb_tree_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_meta_mirrorpb_tree_proto_rawDesc), len(file_meta_mirrorpb_tree_proto_rawDesc)),
 			NumEnums:      1,
-			NumMessages:   13,
+			NumMessages:   15,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

@@ -20,7 +20,7 @@ import (
 
 // LocalClientPrefix, with the host's boot ID, stands for the local clients whose processes a server
 // cannot see.
-const LocalClientPrefix = "local:"
+const LocalClientPrefix = claim.LocalPrefix
 
 // claims keeps clients from reconnecting to other data (package claim). A process of this host is
 // recognized exactly. Of other clients only the address is known.

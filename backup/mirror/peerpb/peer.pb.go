@@ -345,6 +345,7 @@ type CommitRequest struct {
 	Mirror        []byte                 `protobuf:"bytes,1,opt,name=mirror,proto3" json:"mirror,omitempty"`
 	Point         []byte                 `protobuf:"bytes,2,opt,name=point,proto3" json:"point,omitempty"`
 	Generation    uint64                 `protobuf:"varint,3,opt,name=generation,proto3" json:"generation,omitempty"`
+	Writers       *mirrorpb.Writers      `protobuf:"bytes,4,opt,name=writers,proto3" json:"writers,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -400,11 +401,18 @@ func (x *CommitRequest) GetGeneration() uint64 {
 	return 0
 }
 
+func (x *CommitRequest) GetWriters() *mirrorpb.Writers {
+	if x != nil {
+		return x.Writers
+	}
+	return nil
+}
+
 var File_backup_mirror_peerpb_peer_proto protoreflect.FileDescriptor
 
 const file_backup_mirror_peerpb_peer_proto_rawDesc = "" +
 	"\n" +
-	"\x1fbackup/mirror/peerpb/peer.proto\x12\x17pstorage.mirror.peer.v1\x1a\x1ameta/mirrorpb/mirror.proto\"v\n" +
+	"\x1fbackup/mirror/peerpb/peer.proto\x12\x17pstorage.mirror.peer.v1\x1a\x1ameta/mirrorpb/mirror.proto\x1a\x18meta/mirrorpb/tree.proto\"v\n" +
 	"\x05Token\x12\x18\n" +
 	"\apairing\x18\x01 \x01(\fR\apairing\x12\x1d\n" +
 	"\n" +
@@ -431,13 +439,14 @@ const file_backup_mirror_peerpb_peer_proto_rawDesc = "" +
 	"\x06mirror\x18\x01 \x01(\fR\x06mirror\x12\x14\n" +
 	"\x05point\x18\x02 \x01(\fR\x05point\x12\x16\n" +
 	"\x06volume\x18\x03 \x01(\rR\x06volume\x12\x12\n" +
-	"\x04data\x18\x04 \x01(\fR\x04data\"]\n" +
+	"\x04data\x18\x04 \x01(\fR\x04data\"\x94\x01\n" +
 	"\rCommitRequest\x12\x16\n" +
 	"\x06mirror\x18\x01 \x01(\fR\x06mirror\x12\x14\n" +
 	"\x05point\x18\x02 \x01(\fR\x05point\x12\x1e\n" +
 	"\n" +
 	"generation\x18\x03 \x01(\x04R\n" +
-	"generation2\xe6\x03\n" +
+	"generation\x125\n" +
+	"\awriters\x18\x04 \x01(\v2\x1b.pstorage.mirror.v1.WritersR\awriters2\xe6\x03\n" +
 	"\x04Peer\x12L\n" +
 	"\x04Pair\x12$.pstorage.mirror.peer.v1.PairRequest\x1a\x1e.pstorage.mirror.peer.v1.Empty\x12N\n" +
 	"\bDescribe\x12 .pstorage.mirror.peer.v1.Summary\x1a .pstorage.mirror.peer.v1.Summary\x12@\n" +
@@ -467,29 +476,31 @@ var file_backup_mirror_peerpb_peer_proto_goTypes = []any{
 	(*TransferRequest)(nil),            // 4: pstorage.mirror.peer.v1.TransferRequest
 	(*CommitRequest)(nil),              // 5: pstorage.mirror.peer.v1.CommitRequest
 	(*mirrorpb.Summary)(nil),           // 6: pstorage.mirror.v1.Summary
-	(*mirrorpb.Offer)(nil),             // 7: pstorage.mirror.v1.Offer
-	(*mirrorpb.Incoming)(nil),          // 8: pstorage.mirror.v1.Incoming
-	(*mirrorpb.Incoming_Progress)(nil), // 9: pstorage.mirror.v1.Incoming.Progress
+	(*mirrorpb.Writers)(nil),           // 7: pstorage.mirror.v1.Writers
+	(*mirrorpb.Offer)(nil),             // 8: pstorage.mirror.v1.Offer
+	(*mirrorpb.Incoming)(nil),          // 9: pstorage.mirror.v1.Incoming
+	(*mirrorpb.Incoming_Progress)(nil), // 10: pstorage.mirror.v1.Incoming.Progress
 }
 var file_backup_mirror_peerpb_peer_proto_depIdxs = []int32{
-	6, // 0: pstorage.mirror.peer.v1.Summary.summary:type_name -> pstorage.mirror.v1.Summary
-	2, // 1: pstorage.mirror.peer.v1.Peer.Pair:input_type -> pstorage.mirror.peer.v1.PairRequest
-	3, // 2: pstorage.mirror.peer.v1.Peer.Describe:input_type -> pstorage.mirror.peer.v1.Summary
-	7, // 3: pstorage.mirror.peer.v1.Peer.Offer:input_type -> pstorage.mirror.v1.Offer
-	4, // 4: pstorage.mirror.peer.v1.Peer.Transfer:input_type -> pstorage.mirror.peer.v1.TransferRequest
-	5, // 5: pstorage.mirror.peer.v1.Peer.Commit:input_type -> pstorage.mirror.peer.v1.CommitRequest
-	3, // 6: pstorage.mirror.peer.v1.Peer.Yield:input_type -> pstorage.mirror.peer.v1.Summary
-	1, // 7: pstorage.mirror.peer.v1.Peer.Pair:output_type -> pstorage.mirror.peer.v1.Empty
-	3, // 8: pstorage.mirror.peer.v1.Peer.Describe:output_type -> pstorage.mirror.peer.v1.Summary
-	8, // 9: pstorage.mirror.peer.v1.Peer.Offer:output_type -> pstorage.mirror.v1.Incoming
-	9, // 10: pstorage.mirror.peer.v1.Peer.Transfer:output_type -> pstorage.mirror.v1.Incoming.Progress
-	1, // 11: pstorage.mirror.peer.v1.Peer.Commit:output_type -> pstorage.mirror.peer.v1.Empty
-	3, // 12: pstorage.mirror.peer.v1.Peer.Yield:output_type -> pstorage.mirror.peer.v1.Summary
-	7, // [7:13] is the sub-list for method output_type
-	1, // [1:7] is the sub-list for method input_type
-	1, // [1:1] is the sub-list for extension type_name
-	1, // [1:1] is the sub-list for extension extendee
-	0, // [0:1] is the sub-list for field type_name
+	6,  // 0: pstorage.mirror.peer.v1.Summary.summary:type_name -> pstorage.mirror.v1.Summary
+	7,  // 1: pstorage.mirror.peer.v1.CommitRequest.writers:type_name -> pstorage.mirror.v1.Writers
+	2,  // 2: pstorage.mirror.peer.v1.Peer.Pair:input_type -> pstorage.mirror.peer.v1.PairRequest
+	3,  // 3: pstorage.mirror.peer.v1.Peer.Describe:input_type -> pstorage.mirror.peer.v1.Summary
+	8,  // 4: pstorage.mirror.peer.v1.Peer.Offer:input_type -> pstorage.mirror.v1.Offer
+	4,  // 5: pstorage.mirror.peer.v1.Peer.Transfer:input_type -> pstorage.mirror.peer.v1.TransferRequest
+	5,  // 6: pstorage.mirror.peer.v1.Peer.Commit:input_type -> pstorage.mirror.peer.v1.CommitRequest
+	3,  // 7: pstorage.mirror.peer.v1.Peer.Yield:input_type -> pstorage.mirror.peer.v1.Summary
+	1,  // 8: pstorage.mirror.peer.v1.Peer.Pair:output_type -> pstorage.mirror.peer.v1.Empty
+	3,  // 9: pstorage.mirror.peer.v1.Peer.Describe:output_type -> pstorage.mirror.peer.v1.Summary
+	9,  // 10: pstorage.mirror.peer.v1.Peer.Offer:output_type -> pstorage.mirror.v1.Incoming
+	10, // 11: pstorage.mirror.peer.v1.Peer.Transfer:output_type -> pstorage.mirror.v1.Incoming.Progress
+	1,  // 12: pstorage.mirror.peer.v1.Peer.Commit:output_type -> pstorage.mirror.peer.v1.Empty
+	3,  // 13: pstorage.mirror.peer.v1.Peer.Yield:output_type -> pstorage.mirror.peer.v1.Summary
+	8,  // [8:14] is the sub-list for method output_type
+	2,  // [2:8] is the sub-list for method input_type
+	2,  // [2:2] is the sub-list for extension type_name
+	2,  // [2:2] is the sub-list for extension extendee
+	0,  // [0:2] is the sub-list for field type_name
 }
 
 func init() { file_backup_mirror_peerpb_peer_proto_init() }

@@ -58,7 +58,8 @@ func promoteCommand(env *cmdutil.Env) *cobra.Command {
 be reachable and demoted. The command waits for its last writes, so nothing is lost.
 
 With --force, the peer is not contacted, and the volumes get the contents of the last complete
-snapshot. When the old primary returns, run "mirror demote" there.`,
+snapshot. Clients that were writing at the peer are refused here until their claims are cleared.
+When the old primary returns, run "mirror demote" there.`,
 		Example: "  pstorage -c west mirror promote shop\n  pstorage -c west mirror promote shop --force",
 		Args:    cmdutil.Exactly("NAME"), ValidArgsFunction: completeMirror(env),
 		RunE: env.RunE(func(ctx context.Context, env *cmdutil.Env, args []string) error {
@@ -76,7 +77,7 @@ snapshot. When the old primary returns, run "mirror demote" there.`,
 	}
 	cmd.Flags().BoolVarP(&force, "force", "f", false, "promote without the peer, and without the writes that it has not sent")
 	yesFlag(cmd, &yes)
-	return cmd
+	return cmdutil.WithClaimsFlag(cmd)
 }
 
 func resyncCommand(env *cmdutil.Env) *cobra.Command {
