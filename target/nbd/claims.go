@@ -35,6 +35,7 @@ type connClaim struct {
 	use     *claim.Use
 	log     *slog.Logger
 	pending bool                 // it is stored before the first write; used by the receiver
+	hasRead bool                 // used by the receiver
 	conn    atomic.Pointer[conn] // nil: transmission has not begun
 }
 
@@ -113,7 +114,7 @@ func (all *claims) open(ctx context.Context, nc net.Conn, a *handshakeResult) (*
 // claimBefore stores a pending claim before a request that shows the client to be a writer. Like a
 // write to a new chunk, it waits for the metadata servers.
 func (c *conn) claimBefore(cmd uint16) error {
-	if c.claim == nil || !c.claim.pending || cmd == cmdRead || cmd == cmdBlockStatus || cmd == cmdCache {
+	if c.claim == nil || !c.claim.pending || !c.claim.showsWriter(cmd) {
 		return nil
 	}
 	c.flush()
@@ -129,6 +130,16 @@ func (c *conn) claimBefore(cmd uint16) error {
 			return err
 		}
 	}
+}
+
+// showsWriter notes a request. A flush after reads proves nothing, because QEMU flushes every disk
+// that it closes. As the first request, it comes from a writer that has reconnected.
+func (c *connClaim) showsWriter(cmd uint16) bool {
+	if cmd == cmdRead || cmd == cmdBlockStatus || cmd == cmdCache {
+		c.hasRead = true
+		return false
+	}
+	return cmd != cmdFlush || !c.hasRead
 }
 
 // connected is false once the client can have seen the end of the connection.

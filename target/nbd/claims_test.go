@@ -137,6 +137,16 @@ func writes(p *peer, s *shelf) {
 	<-s.closed
 }
 
+// closesAfter ends a client as QEMU does unless it has opened the disk read-only.
+func closesAfter(client func(*peer, *shelf)) func(*peer, *shelf) {
+	return func(p *peer, s *shelf) {
+		client(p, s)
+		p.request(header{cmd: cmdFlush}, nil)
+		p.request(header{cmd: cmdDisc}, nil)
+		<-s.closed
+	}
+}
+
 func keepsReading(p *peer, _ *shelf) {
 	p.enter("demo", features{structured: true})
 	p.request(header{cmd: cmdRead, length: 512}, nil)
@@ -201,15 +211,17 @@ func TestALostConnectionBlocksItsAddressFromOtherData(t *testing.T) {
 		before  clients
 		blocked bool
 	}{
-		"closed":                  {clients{reads, writes}, false},
-		"lost":                    {clients{stays}, true},
-		"reset":                   {clients{isReset}, true},
-		"lost, then a backup":     {clients{stays, reads}, true},
-		"lost, then the guest":    {clients{stays, writes}, false},
-		"a reader is cut off":     {clients{keepsReading}, false},
-		"a reader is interrupted": {clients{resets(keepsReading)}, false},
-		"does not reconnect":      {clients{staysOn("demo", features{})}, false},
-		"its export is read-only": {clients{staysOn("fixed", features{structured: true})}, false},
+		"closed":                         {clients{reads, writes}, false},
+		"lost":                           {clients{stays}, true},
+		"reset":                          {clients{isReset}, true},
+		"lost, then a backup":            {clients{stays, reads}, true},
+		"lost, then qemu-io reads":       {clients{stays, closesAfter(keepsReading)}, true},
+		"lost, then an idle guest quits": {clients{stays, closesAfter(stays)}, false},
+		"lost, then the guest":           {clients{stays, writes}, false},
+		"a reader is cut off":            {clients{keepsReading}, false},
+		"a reader is interrupted":        {clients{resets(keepsReading)}, false},
+		"does not reconnect":             {clients{staysOn("demo", features{})}, false},
+		"its export is read-only":        {clients{staysOn("fixed", features{structured: true})}, false},
 	} {
 		t.Run(name, func(t *testing.T) {
 			store := &addressStore{}
