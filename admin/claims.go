@@ -2,7 +2,6 @@ package admin
 
 import (
 	"context"
-	"maps"
 	"net/netip"
 	"slices"
 	"strconv"
@@ -16,6 +15,7 @@ import (
 	"pstorage/internal/english"
 	"pstorage/internal/shell"
 	"pstorage/meta/metapb"
+	"pstorage/meta/mirrorpb"
 	"pstorage/meta/targetpb"
 )
 
@@ -24,9 +24,9 @@ const maxClaimWarnings = 10
 
 type clearingClaimsKey struct{}
 
-// ClearingClaims returns a context in which a rollback, rename, deletion or forced promotion clears
-// the claims that it invalidates, if clearing is set. The caller thereby confirms that their
-// clients have stopped.
+// ClearingClaims returns a context in which a rollback, rename, deletion or promotion clears the
+// claims to the old data, if clearing is set. The caller thereby confirms that their clients have
+// stopped.
 func ClearingClaims(ctx context.Context, clearing bool) context.Context {
 	return context.WithValue(ctx, clearingClaimsKey{}, clearing)
 }
@@ -172,24 +172,29 @@ func invalidating(ctx context.Context, c *Client, r *metapb.ListClaimsRequest, o
 	return nil
 }
 
-// writerClaims returns the stale claims that a forced promotion has given the old primary's
-// writers.
-func writerClaims(ctx context.Context, c *Client, mirror []byte) ([]*metapb.Claim, error) {
-	cluster := c.MirrorSite().Cluster
-	s, err := cluster.Mirror(ctx, mirror)
-	if err != nil || s.GetWriters() == nil || s.Mirror.Base == nil {
+// staleMirrorClaims returns the stale claims to a mirror's volumes, and those that a forced
+// promotion has given the old primary's writers under names that this site lacks.
+func staleMirrorClaims(ctx context.Context, c *Client, name string) ([]*metapb.Claim, error) {
+	s, err := c.findMirror(ctx, name)
+	if err != nil || s.Writers == nil { // the metadata level is too low
 		return nil, err
 	}
-	base, err := cluster.Tree(ctx, mirror, s.Mirror.Base.Id)
+	base, err := c.MirrorSite().Cluster.Tree(ctx, s.Mirror.Id, s.Mirror.Base.GetId())
 	if err != nil {
 		return nil, err
 	}
-	clients := map[string][]string{} // by name
-	for _, w := range base.GetWriters().GetList() {
-		clients[w.Name] = append(clients[w.Name], w.Client)
+	paths, writers := map[string]bool{}, map[[2]string]bool{}
+	for _, v := range s.Volumes {
+		paths[v.Path] = true
 	}
-	stale, err := findClaims(ctx, c, &metapb.ListClaimsRequest{Names: slices.Sorted(maps.Keys(clients))}, true)
-	return slices.DeleteFunc(stale, func(one *metapb.Claim) bool { return !slices.Contains(clients[one.Name], one.Client) }), err
+	for _, w := range base.GetWriters().GetList() {
+		writers[[2]string{w.Name, w.Client}] = true
+	}
+	all, err := claimsOf(ctx, c, "")
+	return slices.DeleteFunc(all, func(one *metapb.Claim) bool {
+		mirrored := paths[one.Path] || mirrorpb.Follows(s.Mirror.Followed, one.Path) || one.Path == "" && writers[[2]string{one.Name, one.Client}]
+		return !one.Stale || !mirrored
+	}), err
 }
 
 // settleClaims clears the claims that an operation has invalidated, or names their clients. err is

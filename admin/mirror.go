@@ -276,11 +276,16 @@ func (c *Client) mirrorAfter(ctx context.Context, what, name string, err error) 
 	return c.Mirror(ctx, name)
 }
 
-// afterPromotion is mirrorAfter, and reports what the guests may miss at this site.
+// afterPromotion is mirrorAfter, and reports what the guests may miss at this site, and which
+// clients it would refuse.
 func (c *Client) afterPromotion(ctx context.Context, name string, err error) (views.Mirror, error) {
 	m, err := c.mirrorAfter(ctx, "promote mirror "+name, name, err)
 	for _, warning := range m.Warnings {
 		c.notify(Warning, "%s", warning)
+	}
+	if err == nil {
+		stale, err := staleMirrorClaims(ctx, c, name)
+		settleClaims(ctx, c, stale, err)
 	}
 	return m, err
 }
@@ -329,17 +334,12 @@ func (p *MirrorPlan) RemoveQuestion() string {
 }
 
 // ForcePromoteMirror makes this site primary with its last complete snapshot, without the peer.
-// It names the clients that were writing at the peer, or clears their claims (ClearingClaims).
+// The clients that were writing at the peer get stale claims (see ClearingClaims).
 func (c *Client) ForcePromoteMirror(ctx context.Context, p *MirrorPlan) (views.Mirror, error) {
 	if p == nil {
 		return views.Mirror{}, errNoPlan
 	}
-	m, err := c.afterPromotion(ctx, p.Mirror.Name, c.MirrorSite().Promote(ctx, p.id, true))
-	if err == nil {
-		stale, err := writerClaims(ctx, c, p.id)
-		settleClaims(ctx, c, stale, err)
-	}
-	return m, err
+	return c.afterPromotion(ctx, p.Mirror.Name, c.MirrorSite().Promote(ctx, p.id, true))
 }
 
 // ResyncMirror lets the peer replace the volumes of this demoted site. The writes that only this

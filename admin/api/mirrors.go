@@ -159,7 +159,7 @@ func (c *caller) promoteMirror(ctx context.Context, in *struct {
 	case in.Force:
 		return mirrorReply(c.admin.ForcePromoteMirror(in.clearing(ctx), plan))
 	}
-	return mirrorReply(c.admin.PromoteMirror(ctx, in.Mirror))
+	return mirrorReply(c.admin.PromoteMirror(in.clearing(ctx), in.Mirror))
 }
 
 func (c *caller) resyncMirror(ctx context.Context, in *struct{ MirrorPath }) (*reply[Mirror], error) {

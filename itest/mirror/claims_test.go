@@ -3,6 +3,7 @@ package mirror
 import (
 	"fmt"
 	"slices"
+	"strings"
 	"testing"
 
 	"pstorage/admin"
@@ -15,7 +16,7 @@ func (s *site) claim(name, client string) {
 	s.t.Helper()
 	conn, err := s.admin.Conn()
 	s.must(err)
-	_, err = conn.Meta.BindNbdClient(s.t.Context(), &metapb.NbdBinding{Export: name, Client: client, Volume: "data 1", Owner: 1})
+	_, err = conn.Meta.BindNbdClient(s.t.Context(), &metapb.NbdBinding{Export: name, Client: client, Volume: "earlier data", Owner: 1})
 	s.must(err)
 }
 
@@ -83,4 +84,24 @@ func TestAPlannedFailoverBlocksNoWriter(t *testing.T) {
 	east.must(east.Replicate(t.Context(), id, func(int64, int64) {}))
 	west.must(west.Promote(t.Context(), id, false))
 	west.wantClaims()
+}
+
+func TestAFailbackCanClearTheClaimsFromBeforeTheDisaster(t *testing.T) {
+	t.Parallel()
+	east, west, id := sitesWithWriters(t)
+	west.forcePromotion(true)
+	east.write("db", 0, []byte(strings.Repeat("lost", kib)))
+	for _, s := range []*site{east, west} {
+		_, err := s.admin.DemoteMirror(t.Context(), "m", admin.MirrorWait{NoWait: true})
+		s.must(err)
+		s.must(s.Replicate(t.Context(), id, func(int64, int64) {}))
+		if s == east {
+			east.must(east.Resync(t.Context(), id))
+			west.must(west.sync(id))
+		}
+	}
+	east.must(east.Promote(t.Context(), id, false)) // only the site knows how to reach its peer
+	_, err := east.admin.PromoteMirror(admin.ClearingClaims(t.Context(), true), "m")
+	east.must(err)
+	east.wantClaims("logs 10.0.0.6 stale")
 }
