@@ -13,6 +13,7 @@ import (
 	"pstorage/itest/model/capture"
 	"pstorage/itest/model/copies"
 	"pstorage/itest/model/create"
+	"pstorage/itest/model/entry"
 	"pstorage/itest/model/failover"
 	"pstorage/itest/model/identity"
 	"pstorage/itest/model/length"
@@ -84,6 +85,8 @@ func otherModels(out io.Writer, o *search.Options) []model {
 			with(trim.RuleOf, func(rule trim.Rule) int { return tell(out, rule, search.Run(&trim.Model{Without: rule}, *o)) })},
 		{"create", "explore writes to a new chunk file that is not durable yet; rules Create",
 			with(create.RuleOf, func(rule create.Rule) int { return tell(out, rule, search.Run(&create.Model{Without: rule}, *o)) })},
+		{"entry", "explore a replica that enters the activity log through the journal; rules Entry",
+			with(entry.RuleOf, func(rule entry.Rule) int { return tell(out, rule, search.Run(&entry.Model{Without: rule}, *o)) })},
 		{"packs", "explore a chunk that is packed and unpacked, in bounds of its own; rules Pack and Fill",
 			with(packs.RuleOf, func(rule packs.Rule) int { return runPacks(out, rule, *o) })},
 		{"shards", "explore the shards of a pack while they are moved and rebuilt; rules Shard",
@@ -195,6 +198,7 @@ func listRules(out io.Writer) {
 	list(out, prune.Rules())
 	list(out, trim.Rules())
 	list(out, create.Rules())
+	list(out, entry.Rules())
 	list(out, packs.Rules())
 	list(out, shards.Rules())
 	list(out, mirror.Rules())
