@@ -64,7 +64,9 @@ func (j *Journal) append(r *Record) error {
 	r.encode(j.pending[at:], j.seed)
 	j.head = Position{j.head.Off + uint64(n), j.head.Seq + 1}
 	j.taken.Add(int64(n))
-	j.records++
+	if !r.isEntry() {
+		j.records++
+	}
 	if half := j.capacity() / 2; used < half && used+int64(n) >= half {
 		j.full()
 	}

@@ -36,6 +36,8 @@ const (
 	lostCode = 3
 	// withTags in the code field says that each block has a sum, a tag and data.
 	withTags = 4
+	// entryCode in the code field marks an Entry, which has no blocks.
+	entryCode = 5
 )
 
 // ID is a journal's random id.
@@ -224,6 +226,7 @@ func decodeFixed(p []byte) (r Record, s shape, err error) {
 	end := uint64(r.First) + uint64(r.Blocks)
 	hasData := r.Code == withData || r.Code == withTags
 	switch {
+	case r.Code == entryCode && end == 0:
 	case r.Blocks == 0, end > chunk.MaxBlocks, r.Code > withTags, hasData && r.Blocks > maxBlocks:
 		return r, s, fmt.Errorf("%w: invalid record for blocks %d+%d with code %d", ErrFormat, r.First, r.Blocks, r.Code)
 	case hasData:

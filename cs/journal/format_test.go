@@ -153,10 +153,11 @@ func FuzzRecord(f *testing.F) {
 		r.encode(p, testID.seed())
 		f.Add(p)
 	}
-	r := Record{Blocks: 3, Code: chunk.Lost}
-	p := make([]byte, r.length())
-	r.encode(p, testID.seed())
-	f.Add(p)
+	for _, r := range []Record{{Blocks: 3, Code: chunk.Lost}, {Layer: 2, Code: entryCode}} {
+		p := make([]byte, r.length())
+		r.encode(p, testID.seed())
+		f.Add(p)
+	}
 	f.Fuzz(func(t *testing.T, p []byte) {
 		if len(p) >= recordFixed { // let the fuzzer get behind the checksum
 			if _, s, err := decodeFixed(p); err == nil && len(p) >= s.head() {

@@ -37,7 +37,7 @@ type Options struct {
 // Stats of an open journal.
 type Stats struct {
 	Size, Used  int64  // bytes
-	Records     uint64 // appended since it was opened
+	Records     uint64 // of blocks, appended since it was opened
 	Syncs       uint64
 	Waits       uint64 // reservations that had to wait for space
 	Checkpoints uint64

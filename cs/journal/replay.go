@@ -21,9 +21,22 @@ func (j *Journal) get(p []byte, off uint64) error {
 	return err
 }
 
-// Replay calls visit for every valid record, in order, and returns their number. The slices of a
-// Record are valid only during the call.
+// Replay calls visit for every valid record of blocks, in order, and returns their number. The
+// slices of a Record are valid only during the call.
 func (j *Journal) Replay(visit func(*Record) error) (n uint64, err error) {
+	entries := uint64(0)
+	n, err = j.walk(func(r *Record) error {
+		if r.isEntry() {
+			entries++
+			return nil
+		}
+		return visit(r)
+	})
+	return n - entries, err
+}
+
+// walk is Replay for all records.
+func (j *Journal) walk(visit func(*Record) error) (n uint64, err error) {
 	at, end := j.header.start, j.header.start.Off+uint64(j.capacity())
 	buf := j.Buffer()
 	for at.Off < end {
@@ -46,9 +59,9 @@ func (j *Journal) Replay(visit func(*Record) error) (n uint64, err error) {
 	return n, nil
 }
 
-// Scan calls visit, in order, for the records that are in the file and not freed yet. These include
-// all durable ones. No Free may run meanwhile. The slices of a Record are valid only during the
-// call.
+// Scan calls visit, in order, for the records of blocks that are in the file and not freed yet.
+// These include all durable ones. No Free may run meanwhile. The slices of a Record are valid only
+// during the call.
 func (j *Journal) Scan(visit func(*Record)) error {
 	j.syncing.Lock()
 	at := j.header.start
@@ -59,8 +72,9 @@ func (j *Journal) Scan(visit func(*Record)) error {
 		if err != nil {
 			return err
 		}
-		visit(r)
-		at = r.Next()
+		if at = r.Next(); !r.isEntry() {
+			visit(r)
+		}
 	}
 	return nil
 }

@@ -96,7 +96,7 @@ func (s *Store) chainReady(r *replica, layer uint32, p span) bool {
 }
 
 // makeReady provides something that enter found missing. A new layer comes first, because its
-// transaction can include the entry in the activity log.
+// entry also adds the replica to the activity log.
 func (s *Store) makeReady(r *replica, a storeapi.Access, p span, why purpose) error {
 	if s.closed.Load() {
 		return storeapi.ErrClosed
@@ -104,7 +104,7 @@ func (s *Store) makeReady(r *replica, a storeapi.Access, p span, why purpose) er
 	if r.lacks(a.Layer) {
 		return s.addLayer(r, a, p, why)
 	}
-	if err := s.open(r); err != nil {
+	if err := s.open(r, 0); err != nil {
 		return err
 	}
 	return s.loading(r, func(load loader) error { return r.loadWrite(a.Layer, p, load) })

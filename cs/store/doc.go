@@ -27,6 +27,8 @@
 //	"m" "clean"                 u8 1: it was closed; 0: it is in use, or was when its process
 //	                            ended
 //	"m" "journal"               its write journal (journal_replay.go); none: it has none
+//	"m" "entries"               u64 the first record of that journal whose entry the database may lack
+//	                            (journal_entries.go); 2^64-1 or none: it lacks none
 //	"m" "torn"                  u8 1: a replay for the unverified replicas ended at a torn record
 //	"m" "used"                  u64 bytes in chunk files, as of the last transaction; 0 or none: unknown
 //	"m" "changed"               u64 unix time in microseconds of the database's last change; it
@@ -52,8 +54,8 @@
 //  1. The store compares the epoch and version of the request with its own, under the replica's
 //     lock.
 //  2. Before the first write of a replica it puts the replica into the activity log, durably, and
-//     then compares again. One transaction serves many replicas. A replica that is created for a
-//     write enters the log with its creation.
+//     then compares again. That takes a sync of the journal (journal_entries.go) or, without one, a
+//     transaction. A replica that is created for a write enters the log with its creation.
 //  3. It writes the data to the chunk file, then the codes. A process killed in between leaves a
 //     block that does not match its checksum or, where there was none, is absent. An overwrite
 //     first stores a note by which the clearing recognizes such a block (write_notes.go).
@@ -127,8 +129,7 @@
 //     crash. When it is complete (rebuild.complete), its writes go to the journal too. Its files
 //     are then synced, and only after that does it count as complete.
 //   - A replica leaves the activity log only when its writes are durable in the files. So the
-//     replay leaves out replicas that are not in the log, and they do not need the journal: if it
-//     is lost, only the others are incomplete (LoseJournal).
+//     replay leaves out replicas that are in the log neither by the database nor by an entry.
 //   - Each operation that syncs files to make them durable for a caller syncs the journal too.
 //     Otherwise an older record that is durable could outlive a newer one that is not.
 //   - Giving a block up as lost is recorded like any change, so older records do not bring it back.
@@ -138,9 +139,9 @@
 //     Open applies its records again, and rewrites the whole file (R8), before it gives up the
 //     replica.
 //
-// Which replicas are unverified after a crash does not depend on the journal (R6). The process may
-// have been killed after writing to a file and before appending the record, so the journal does not
-// know all blocks that may be torn.
+// Which replicas are unverified after a crash does not depend on the records of blocks (R6). The
+// process may have been killed after writing to a file and before appending the record, so the
+// journal does not know all blocks that may be torn.
 //
 // If an added journal fails, every replica that has records in it fails (R8), and so do all writes.
 // If an internal one fails, the store goes on without it. Open refuses a store whose journal is
@@ -255,8 +256,8 @@
 //
 // No other lock is taken under rebuild.mu, reclaim.mu, activity.mu, file.mu, shard.mu, cache.mu,
 // committer.mu, reporter.mu, writeback.mu, backlog.mu, marks.mu and deferred.mu, except that
-// shard.mu comes before file.mu, activity.mu and marks.mu before committer.mu, and writeback.mu
-// before backlog.mu.
+// shard.mu comes before file.mu, activity.mu, marks.mu and the journal's mu before committer.mu,
+// and writeback.mu before backlog.mu.
 //
 // Requests compare their epoch under replica.mu with an atomic. To raise the epoch, the store first
 // changes the atomic, and then takes replica.mu exclusively once. So every request that holds the

@@ -76,6 +76,9 @@ func (s *Store) checkpoint() error {
 	if err := s.syncDirty(); err != nil {
 		return err
 	}
+	if err := s.db.commitStaged(); err != nil {
+		return err
+	}
 	s.checkpointer.salvager.mu.Lock()
 	defer s.checkpointer.salvager.mu.Unlock()
 	return s.journal.Free(to)
@@ -236,6 +239,9 @@ func (s *Store) journalFailed(err error) {
 	}
 	s.unclean.Store(true)
 	s.reporter.add(report{what: err.Error()})
+	if s.db != nil && !s.closed.Load() { // so that the loss of this journal leaves the clean replicas alone
+		s.db.submit(nil, entriesFrom(noMoreEntries))
+	}
 	for i := range s.shards {
 		sh := &s.shards[i]
 		sh.mu.RLock()
@@ -271,7 +277,11 @@ func (s *Store) closeJournal() error {
 	}
 	var err error
 	if !s.unclean.Load() && !s.internal { // that one is dropped as a whole
-		if err = s.journal.Free(s.journal.Head()); err != nil {
+		head := s.journal.Head()
+		if err = s.db.commitStaged(); err == nil {
+			err = s.journal.Free(head)
+		}
+		if err != nil {
 			s.unclean.Store(true)
 		}
 	}

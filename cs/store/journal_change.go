@@ -27,7 +27,7 @@ type JournalInfo struct {
 // Journal describes the journal of a store that is not in use; nil: it has none. An internal
 // journal counts only if it is damaged.
 func Journal(fsys disk.FS, dir string) (*JournalInfo, error) {
-	was, err := readState(fsys, dir)
+	was, err := readDatabase(fsys, dir)
 	if err != nil || was.journal == nil {
 		return nil, err
 	}
@@ -102,8 +102,9 @@ func DropJournal(fsys disk.FS, dir string) error {
 
 // LoseJournal gives up the unreadable journal of a store that is not in use. Replicas that may lack
 // writes from it become stale, so that the cluster rebuilds them from others. Those are the
-// replicas that were open when the store was last used, unless it was closed. LoseJournal returns
-// their number.
+// replicas that were open when the store was last used, unless it was closed. If the journal
+// may have had entries, all other replicas become unverified as well, and serve only if no other
+// server has a better one. LoseJournal returns the number of both kinds.
 func LoseJournal(fsys disk.FS, dir string) (incomplete int, err error) {
 	if info, err := Journal(fsys, dir); info == nil { // a sound internal journal is never given up
 		return 0, fmt.Errorf("cannot remove the write journal of %s: %w", dir, cmp.Or(err, ErrNoJournal))
@@ -112,13 +113,16 @@ func LoseJournal(fsys disk.FS, dir string) (incomplete int, err error) {
 		if was.clean {
 			return nil
 		}
-		for id := range was.activity {
-			rec, here := was.replicas[id]
-			if !here || rec.state != InSync && rec.state != Syncing {
+		for id, rec := range was.replicas {
+			_, open := was.activity[id]
+			if rec.state != InSync && rec.state != Syncing || !open && !was.mayLackEntries() {
+				continue
+			}
+			if incomplete++; !open && rec.state == InSync {
+				changes = append(changes, disk.Change{Key: idKey(kindActivity, id), Value: []byte{byte(Outdated)}}, newMark(id, false))
 				continue
 			}
 			rec.state, rec.pulled = Stale, false
-			incomplete++
 			changes = append(changes, disk.Change{Key: idKey(kindReplica, id), Value: rec.encode()},
 				disk.Change{Key: idKey(kindActivity, id), Value: []byte{byte(MachineDied)}})
 		}
@@ -135,7 +139,7 @@ func forgetJournal(fsys disk.FS, dir string, with func(*saved) []disk.Change) er
 		if had = was.journal; had == nil {
 			return nil, ErrNoJournal
 		}
-		return append(with(was), disk.Change{Key: metaKey(metaJournal)}), nil
+		return append(with(was), disk.Change{Key: metaKey(metaJournal)}, withoutEntries()), nil
 	})
 	if err != nil {
 		return fmt.Errorf("cannot remove the write journal of %s: %w", dir, err)
@@ -181,7 +185,7 @@ func change(fsys disk.FS, dir string, decide func(*saved) ([]disk.Change, error)
 // ResizeJournal replaces the journal of a store that is not in use by one of another size. If it
 // fails half way, the store has no journal, and all of its writes are in the chunk files.
 func ResizeJournal(fsys disk.FS, dir string, size int64) error {
-	was, err := readState(fsys, dir)
+	was, err := readDatabase(fsys, dir)
 	if err == nil && (was.journal == nil || was.journal.internal()) {
 		err = ErrNoJournal
 	}

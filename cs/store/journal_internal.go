@@ -205,7 +205,7 @@ func (s *Store) retireJournal() error {
 	}
 	err := s.syncDirty()
 	if err == nil {
-		err = s.db.commit(disk.Change{Key: metaKey(metaJournal)})
+		err = s.db.commit(disk.Change{Key: metaKey(metaJournal)}, withoutEntries())
 	}
 	if err != nil {
 		s.unclean.Store(true)

@@ -110,7 +110,7 @@ func (s *Store) beginRun(was *saved, db disk.StateDB) error {
 		return unusable(err)
 	}
 	was.journal.run = s.journal.Run()
-	return db.Commit([]disk.Change{{Key: metaKey(metaJournal), Value: was.journal.encode()}})
+	return db.Commit([]disk.Change{{Key: metaKey(metaJournal), Value: was.journal.encode()}, entriesFrom(s.nextRecord())})
 }
 
 // temporaryErrors do not mean that the journal, or a replica with records in it, is damaged. Once

@@ -174,7 +174,7 @@ func TestACheckpointThatFailsEndsTheReplicaAndKeepsTheOthers(t *testing.T) {
 }
 
 func TestACheckpointWaitsUntilAFailedReplicaIsOnRecord(t *testing.T) {
-	blocked, release := make(chan struct{}, 2), make(chan struct{})
+	blocked, release := make(chan struct{}, 8), make(chan struct{})
 	s, m := journaledStore(t, journalSize, Options{OnBadReplica: func(chunk.ID, string, bool) { blocked <- struct{}{}; <-release }}, idA, idB)
 	defer close(release)
 	must(t, write(s, idA, access, 0, pattern(1, bs)))
@@ -260,16 +260,17 @@ func TestAStoreIsNotOpenedWithoutItsJournal(t *testing.T) {
 		wantErr(t, DropJournal(m, "cs"), ErrJournal)
 	}
 	n, err := LoseJournal(m, "cs")
-	if must(t, err); n != 1 {
+	if must(t, err); n != 2 {
 		t.Errorf("%d replicas are incomplete", n)
 	}
 	_, err = LoseJournal(m, "cs")
 	wantErr(t, err, ErrNoJournal)
 	s = opened(t, m, "cs", Options{})
 	defer s.Close()
-	if all := inventory(s); all[idA].State != Stale || all[idB].State != InSync || all[idB].Unverified != Sound {
+	if all := inventory(s); all[idA].State != Stale || all[idB].State != InSync || all[idB].Unverified != Outdated {
 		t.Errorf("%+v", all)
 	}
+	must(t, s.ClearUnverified(idB, 1, 1, true, nobody)) // as a last resort
 	wantBytes(t, s, idB, access, 0, pattern(2, bs))
 	// Its data serve as a base: only blocks that differ from the source are pulled.
 	must(t, errors.Join(s.Prepare([]Preparation{rebuilt(idA, 2, 1)})...))

@@ -16,8 +16,8 @@ import (
 // # Provisional files
 //
 // Syncing the file of a new chunk or layer and its directory would cost two disk flushes each. A
-// store with a journal omits both, and marks the file as provisional in the transaction that
-// records it (Jcreate):
+// store with a journal omits both, and marks the file as provisional in the transaction or
+// entry that records it (Jcreate):
 //
 //   - While the mark exists, the journal has every write to the file that was promised to be
 //     durable. After a power cut, Open therefore creates the file again, and replays the journal.
@@ -71,16 +71,14 @@ func (m *provisionalMarks) unused(r *replica) bool {
 }
 
 // addProvisional gives a replica an empty layer without a sync, and adds the replica to the
-// activity log in the same transaction. The caller holds r.ctl.
+// activity log with the same entry. The caller holds r.ctl.
 func (s *Store) addProvisional(r *replica, num uint32, why purpose) error {
 	if err := s.space.take(chunk.HeaderSize, why); err != nil {
 		return err
 	}
-	rec := r.record()
-	rec.layers = withLayer(rec.layers, num)
 	f, _, err := s.createFile(chunk.Header{ID: r.id, Layer: num, Blocks: r.blocks}, false)
 	if err = diskError(err); err == nil {
-		if err = s.open(r, disk.Change{Key: idKey(kindReplica, r.id), Value: rec.encode()}, provisionalMark(r.id, num)); err != nil {
+		if err = s.open(r, num); err != nil {
 			_ = f.Close() // it has no data
 		}
 	}

@@ -230,12 +230,13 @@ func TestWritesAfterASnapshotSyncNoFile(t *testing.T) {
 		s := opened(t, m, "cs", Options{InternalJournal: 4 * journalSize})
 		ids := filledChunks(t, s, chunks)
 		markIdle(t, s, ids...)
+		before, _ := s.JournalStats()
 		ops := diskOps(m, func() {
 			for _, id := range ids {
 				must(t, write(s, id, inLayer(2), 0, pattern(2, bs)))
 			}
 		})
-		if ops[disktest.OpSync]+ops[disktest.OpSyncDir] > 0 || ops[disktest.OpCommit] != len(ids) {
+		if after, _ := s.JournalStats(); ops[disktest.OpSync] != int(after.Syncs-before.Syncs) || ops[disktest.OpSyncDir]+ops[disktest.OpCommit] > 0 {
 			t.Errorf("%d chunks: %v", chunks, ops)
 		}
 		must(t, s.Close())

@@ -227,7 +227,7 @@ func (s *Store) enterPull(r *replica, a storeapi.Access, p span) (*layer, error)
 			return l, nil
 		}
 		r.mu.Unlock()
-		if err := s.open(r); err != nil {
+		if err := s.open(r, 0); err != nil {
 			return nil, err
 		}
 		if l == nil {

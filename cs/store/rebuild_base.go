@@ -57,7 +57,7 @@ func (s *Store) enterBase(r *replica, a storeapi.Access, p span) (*layer, error)
 			return l, nil
 		}
 		r.mu.Unlock()
-		if err := s.open(r); err != nil {
+		if err := s.open(r, 0); err != nil {
 			return nil, err
 		}
 		if err := s.loadLayers(r, func() []*layer { return r.seen(a, true) }); err != nil {
@@ -120,7 +120,7 @@ func (s *Store) finish(r *replica) error {
 		if err := s.loadLayers(r, func() []*layer { return r.layers }); err != nil {
 			return err
 		}
-		if err := s.open(r); err != nil {
+		if err := s.open(r, 0); err != nil {
 			return err
 		}
 		r.mu.Lock()

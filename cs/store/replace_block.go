@@ -69,7 +69,7 @@ func (s *Store) enterAnyLayer(r *replica, a storeapi.Access, p span) (*layer, er
 		l, err := r.layer(a.Layer), r.admitReplacement(a, p)
 		r.mu.RUnlock()
 		if err == nil {
-			err = s.open(r)
+			err = s.open(r, 0)
 		}
 		if err == nil {
 			err = s.addLayer(r, a, p, forUpkeep)

@@ -84,7 +84,7 @@ type replica struct {
 // activity is a replica's place in the activity log (R5open).
 type activity struct {
 	mu      sync.Mutex
-	adding  *batch      // the transaction that is adding it
+	adding  *batch      // its entry that is being made durable
 	open    atomic.Bool // in the log, durably
 	touched atomic.Bool // a write has begun since MarkClean cleared this
 	unused  atomic.Bool // never in the log: nothing was written since the replica was created

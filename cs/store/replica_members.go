@@ -88,7 +88,7 @@ func (s *Store) Promote(id chunk.ID, version uint64) error {
 // admitted makes a replica a sound member, durably. The replica is in the activity log after that,
 // as it may have writes that the holder has in flight (R7open), unless it is a clean copy.
 func (s *Store) admitted(r *replica, version uint64) error {
-	if err := s.open(r); err != nil {
+	if err := s.open(r, 0); err != nil {
 		return err
 	}
 	rec := r.record()

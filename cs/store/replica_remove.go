@@ -71,9 +71,7 @@ func (s *Store) removeReplica(r *replica) error {
 	defer r.mu.Unlock()
 	r.state, r.unverified, r.damaged, r.version, r.old, r.rebuild = 0, Sound, false, 0, 0, nil
 	r.pack, r.seal = packRef{}, nil
-	r.log.mu.Lock()
-	defer r.log.mu.Unlock()
-	r.log.open.Store(false)
+	r.log.removed()
 	return nil
 }
 

@@ -52,6 +52,7 @@ const (
 	metaClean  = "clean"  // 1: the store was closed; 0: it is, or was, in use
 
 	metaJournal = "journal" // journalState; none: the store has no journal
+	metaEntries = "entries" // u64: the first record of the journal whose entry the database may lack
 	metaTorn    = "torn"    // 1: see Replica.TornJournal
 	metaUsed    = "used"    // u64 bytes in chunk files
 
@@ -282,6 +283,7 @@ type saved struct {
 	used     uint64        // 0: unknown
 	changed  int64         // microseconds
 	journal  *journalState // nil: none
+	entries  uint64        // see metaEntries; 0: none
 	epochs   map[uint64]uint64
 	replicas map[chunk.ID]record
 	activity map[chunk.ID]UnverifiedCause
@@ -357,6 +359,8 @@ func (s *saved) visitMeta(name string, value []byte) (err error) {
 		s.clean = string(value) == "\x01"
 	case metaUsed:
 		s.used, err = decodeUint64(value)
+	case metaEntries:
+		s.entries, err = decodeUint64(value)
 	case metaTorn:
 		s.torn = true
 	case metaJournal:

@@ -20,6 +20,7 @@ type committer struct {
 
 	mu     sync.Mutex
 	next   *batch
+	staged *batch // the last one with staged changes
 	closed bool
 	err    error
 	failed func(error) // called with the first error
@@ -46,22 +47,52 @@ func newCommitter(db disk.StateDB, failed func(error)) *committer {
 func (c *committer) submit(then func(error), changes ...disk.Change) *batch {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	b := c.next
-	if c.closed {
-		b = &batch{done: make(chan struct{}), err: storeapi.ErrClosed}
-		close(b.done)
-		return b
-	}
-	if b == nil {
-		b = &batch{done: make(chan struct{})}
-		c.next = b
-		retry.Wake(c.kick)
-	}
-	b.changes = append(b.changes, changes...)
+	b := c.add(changes)
 	if then != nil {
 		b.then = append(b.then, then)
 	}
+	retry.Wake(c.kick)
 	return b
+}
+
+// add adds changes to the next batch. The caller holds c.mu.
+func (c *committer) add(changes []disk.Change) *batch {
+	if c.closed {
+		b := &batch{done: make(chan struct{}), err: storeapi.ErrClosed}
+		close(b.done)
+		return b
+	}
+	if c.next == nil {
+		c.next = &batch{done: make(chan struct{})}
+	}
+	c.next.changes = append(c.next.changes, changes...)
+	return c.next
+}
+
+// maxStaged limits the changes that wait for a transaction, and so its need for space.
+const maxStaged = 4096
+
+// stage adds changes to the next transaction without starting it. The journal has them meanwhile.
+func (c *committer) stage(changes ...disk.Change) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if c.staged = c.add(changes); len(c.staged.changes) >= maxStaged {
+		retry.Wake(c.kick)
+	}
+}
+
+// commitStaged waits until all changes that were staged before the call are durable.
+func (c *committer) commitStaged() error {
+	c.mu.Lock()
+	b := c.staged
+	if b != nil && b == c.next {
+		retry.Wake(c.kick)
+	}
+	c.mu.Unlock()
+	if b == nil {
+		return nil
+	}
+	return b.wait()
 }
 
 // commit submits changes and waits until they are durable.
@@ -107,7 +138,7 @@ func (c *committer) runBatch() {
 			c.failed(err)
 		}
 	}
-	b.err = err
+	b.err, b.changes = err, nil // c.staged may keep the batch
 	for _, f := range b.then {
 		f(err)
 	}

@@ -15,6 +15,14 @@ import (
 // readState reads the state of a store that is not in use, without changing anything. If the
 // database is damaged, the error is ErrFormat.
 func readState(fsys disk.FS, dir string) (*saved, error) {
+	was, err := readDatabase(fsys, dir)
+	if err == nil {
+		was.readEntries(fsys, dir)
+	}
+	return was, err
+}
+
+func readDatabase(fsys disk.FS, dir string) (*saved, error) {
 	if _, ok := fsys.(disk.StateFS); ok {
 		db, err := openState(fsys, dir, false)
 		if err != nil {
@@ -70,8 +78,8 @@ func replaceState(fsys disk.FS, dir string, entries []disk.Change) (kept string,
 	return kept, fsys.SyncDir(dir)
 }
 
-// entries returns the state as entries of a database.
-func (w *saved) entries() []disk.Change {
+// contents returns the state as entries of a database.
+func (w *saved) contents() []disk.Change {
 	clean := byte(0)
 	if w.clean {
 		clean = 1
@@ -85,6 +93,9 @@ func (w *saved) entries() []disk.Change {
 	}
 	if w.journal != nil {
 		all = append(all, disk.Change{Key: metaKey(metaJournal), Value: w.journal.encode()})
+	}
+	if w.entries != 0 {
+		all = append(all, entriesFrom(w.entries))
 	}
 	for file, epoch := range w.epochs {
 		all = append(all, disk.Change{Key: epochKey(file), Value: encodeUint64(epoch)})

@@ -123,6 +123,9 @@ func open(fsys disk.FS, dir string, o Options, db dated) (*Store, error) {
 		err = db.Commit([]disk.Change{currentFormat()})
 	}
 	if err == nil {
+		err = entryLog{s}.recover(was, db)
+	}
+	if err == nil {
 		err = s.Packing().finishAdoptions(was, db)
 	}
 	if err == nil {
@@ -312,7 +315,7 @@ func (s *Store) Close() error {
 // closedClean returns the changes which record that all writes are in the chunk files. An internal
 // journal ends here.
 func (s *Store) closedClean() []disk.Change {
-	changes := []disk.Change{{Key: metaKey(metaClean), Value: []byte{1}}}
+	changes := []disk.Change{{Key: metaKey(metaClean), Value: []byte{1}}, withoutEntries()}
 	if s.internal {
 		changes = append(changes, disk.Change{Key: metaKey(metaJournal)})
 	}

@@ -291,7 +291,7 @@ func (s *Store) endClean(r *replica, epoch, version uint64) *batch {
 	return s.leaveLog(r)
 }
 
-// leaveLog does nothing if a layer is dirty. The caller holds r.mu exclusively.
+// leaveLog does nothing if a layer is dirty or being added. The caller holds r.mu exclusively.
 func (s *Store) leaveLog(r *replica) *batch {
 	for _, l := range r.layers {
 		if l.dirty.Load() {
@@ -300,35 +300,11 @@ func (s *Store) leaveLog(r *replica) *batch {
 	}
 	r.log.mu.Lock()
 	defer r.log.mu.Unlock()
-	if !r.log.open.Swap(false) {
+	if r.log.adding != nil || !r.log.open.Swap(false) {
 		return nil
 	}
 	r.log.ambiguous.reset(false)
 	return s.db.submit(nil, disk.Change{Key: idKey(kindActivity, r.id)})
-}
-
-// open adds the replica to the activity log, durably, if it is not there. It commits other changes
-// with the entry or after it. The caller does not hold r.mu.
-func (s *Store) open(r *replica, with ...disk.Change) error {
-	r.log.mu.Lock()
-	if r.log.open.Load() {
-		r.log.mu.Unlock()
-		return s.db.commit(with...)
-	}
-	b := r.log.adding
-	if b == nil {
-		changes := []disk.Change{{Key: idKey(kindActivity, r.id), Value: []byte{byte(Sound)}}}
-		if r.log.unused.Load() {
-			changes = append(changes, newMark(r.id, false))
-		}
-		r.log.entries.Add(1)
-		b = s.db.submit(r.log.added, append(changes, with...)...)
-		r.log.adding = b
-	} else if len(with) > 0 {
-		b = s.db.submit(nil, with...) // fails if the entry's transaction does
-	}
-	r.log.mu.Unlock()
-	return b.wait()
 }
 
 // touch notes that a write begins. The caller holds r.mu. Most calls only read, so that concurrent
@@ -339,16 +315,5 @@ func (a *activity) touch() {
 	}
 	if a.quiet.Load() != 0 {
 		a.quiet.Store(0)
-	}
-}
-
-// added is called when the entry's transaction has ended.
-func (a *activity) added(err error) {
-	a.mu.Lock()
-	defer a.mu.Unlock()
-	a.adding = nil
-	if err == nil {
-		a.open.Store(true)
-		a.unused.Store(false)
 	}
 }

@@ -108,7 +108,7 @@ func (r *repairer) rebuild(o RepairOptions) (*saved, error) {
 			was.replicas[id], was.activity[id] = rec, MachineDied
 		}
 	}
-	kept, err := replaceState(r.fs, r.dir, was.entries())
+	kept, err := replaceState(r.fs, r.dir, was.contents())
 	if err != nil {
 		return nil, err
 	}
@@ -180,7 +180,7 @@ func (r *repairer) replicas(was *saved) error {
 		return nil
 	}
 	r.done.Marked = marked
-	_, err := replaceState(r.fs, r.dir, was.entries())
+	_, err := replaceState(r.fs, r.dir, was.contents())
 	return err
 }
 

@@ -58,6 +58,7 @@ var bugs = []planted{
 	{rules.Jbypass, "a write bypasses the journal although that has a record of its blocks", bypassedOver},
 	{rules.Jflush, "a flush syncs only the journal", bypassedAlone},
 	{rules.Jcreate, "a flush relies on a file that the next start creates again", bypassedAlone},
+	{rules.Jentry, "a start ignores the activity entries that only the journal has", flushedWhenIdle},
 	{rules.Atomic, "an atomic write is done block by block", halfDone},
 	{rules.R11wait, "a snapshot is taken while writes are in flight", snapshotInFlight},
 	{rules.R11flush, "a snapshot is read before it is on stable storage", unflushedSnapshot},

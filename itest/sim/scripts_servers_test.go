@@ -232,6 +232,24 @@ func flushed(s *stage) {
 	s.need(errors.Join(m[0].back(), m[1].back()))
 }
 
+// flushedWhenIdle is flushed, for a chunk that has left the activity logs.
+func flushedWhenIdle(s *stage) {
+	s.bypass.Store(new(false))
+	v := s.volumes[1]
+	a := s.open(v, nil)
+	a.does(a.writes(0, few...), a.flush)
+	a.closes()
+	m := s.members(v, 0)
+	a = s.open(v, nil)
+	a.does(a.writes(0, few...), a.flush)
+	for _, c := range m {
+		c.disk.Kill() // at once, before a heartbeat commits the entry
+	}
+	s.kill(m[0], true)
+	s.kill(m[1], true)
+	s.need(errors.Join(m[0].back(), m[1].back()))
+}
+
 // bypassedAlone is flushed, with writes that bypass the journals.
 func bypassedAlone(s *stage) {
 	s.bypass.Store(new(true))

@@ -79,6 +79,7 @@ var (
 	R23changed   = define("R23changed")   // a resync skips that only where neither replica has changed since both were clean
 	R22quiet     = define("R22quiet")     // replicas count as diverged only if they differ while no write is in flight
 	R22keep      = define("R22keep")      // saved versions outlast a rebuild that makes the replicas agree
+	Jentry       = define("Jentry")       // a start reads the journal's entries before it takes a replica for clean
 	Jcreate      = define("Jcreate")      // nothing relies on the sync of a file that is still marked as provisional
 
 	// The rules of packs (R24), and those that came with them.

@@ -50,8 +50,8 @@ records are applied to the chunk files, so no data is lost.
   (no flags)        Show the journal.
 
 A chunk server does not start if its journal is lost, for example after an SSD failure. In that
-case, discard the journal with -d --force. Replicas that were being written when the server stopped
-are marked incomplete and rebuilt from other replicas.`,
+case, discard the journal with -d --force. Unless the server was stopped cleanly, its replicas are
+marked incomplete and rebuilt from other replicas.`,
 		Example: "  pstorage -c pcs1 configure-cs -r /pstorage/pcs1-cs -a /ssd/pcs1-cs-journal -s 2048\n  pstorage -c pcs1 configure-cs -r /pstorage/pcs1-cs -d",
 		Args:    cmdutil.Exactly(),
 		RunE:    func(cmd *cobra.Command, args []string) error { return f.run(cmd, env, args) },
