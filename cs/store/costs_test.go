@@ -79,12 +79,12 @@ func TestScatteredRequestsCostTheSameOnALargerDisk(t *testing.T) {
 	}
 }
 
-// A new layer costs a transaction, a sync of its data, and a sync of its guard flags.
+// A new layer costs a sync of the journal, and one of its data.
 func TestFlushesOfIdleChunksAfterASnapshot(t *testing.T) {
 	for _, chunks := range []int{16, 160} {
 		withChunks(t, chunks, func(r costRun) {
 			markIdle(r.T, r.s, r.ids...)
-			r.wantFlushes(0.4, inLayer(2), 12*chunks)
+			r.wantFlushes(0.25, inLayer(2), 12*chunks)
 		})
 	}
 }

@@ -78,7 +78,7 @@ func (s *Store) resync(l *layer) error {
 	if !dirty {
 		return nil
 	}
-	err := l.syncWithSums(l.f)
+	err := l.syncWithSums(l.f, nil)
 	if err != nil {
 		err = s.failSync(l, l.table != nil, err)
 	}
@@ -115,7 +115,7 @@ func (l *layer) punchNoted(s *Store) error {
 			return err
 		}
 	}
-	if err := l.syncWithSums(l.f); err != nil {
+	if err := l.syncWithSums(l.f, nil); err != nil {
 		return s.fail(l.r, "sync", err) // as in syncHoles
 	}
 	return nil
@@ -138,7 +138,7 @@ func (l *layer) rewrite() error {
 	if err := writeHeader(l.f, *l.format()); err != nil {
 		return err
 	}
-	return l.syncWithSums(l.f)
+	return l.syncWithSums(l.f, nil)
 }
 
 // rewritePage rewrites a page of the table, and the n blocks whose codes are on it.

@@ -19,19 +19,24 @@ func (s *Store) syncLayer(l *layer) error { return s.settleOne(l, s.syncUnsettle
 
 // syncUnsettled is syncLayer for a caller that settles the layer afterwards.
 func (s *Store) syncUnsettled(l *layer) error {
-	return l.sync.do(func() error { return s.syncRun(l, false) })
+	return l.sync.do(func() error { return s.syncRun(l, syncMode{}) })
 }
 
-// syncRun syncs a layer as one of the parallelSyncs. stepwise is for a layer that no request waits
-// for (writeback_steps.go).
-func (s *Store) syncRun(l *layer, stepwise bool) error {
+// syncMode has the options for the sync of a layer that no request waits for.
+type syncMode struct {
+	stepwise bool // see writeback_steps.go
+	lazy     bool // new flags of the header wait for the next sync (table_guard.go)
+}
+
+// syncRun syncs a layer as one of the parallelSyncs.
+func (s *Store) syncRun(l *layer, mode syncMode) error {
 	s.syncs <- struct{}{}
 	defer func() { <-s.syncs }()
 	var steps []uint32
-	if stepwise {
+	if mode.stepwise {
 		steps = l.open().backlog.steps()
 	}
-	return s.covering(l, func(l *layer) error { return s.syncPinned(l, steps) })
+	return s.covering(l, func(l *layer) error { return s.syncPinned(l, steps, mode.lazy) })
 }
 
 // covering calls a function that syncs the layer, and accounts for the writes that this covers.
@@ -48,7 +53,7 @@ func (s *Store) covering(l *layer, sync func(*layer) error) error {
 
 // syncPinned syncs the layer without holding the replica's lock meanwhile. It first writes back the
 // steps, if there are any.
-func (s *Store) syncPinned(l *layer, steps []uint32) error {
+func (s *Store) syncPinned(l *layer, steps []uint32, lazy bool) error {
 	l.r.mu.RLock()
 	if l.r.failed.Load() {
 		l.r.mu.RUnlock()
@@ -65,13 +70,18 @@ func (s *Store) syncPinned(l *layer, steps []uint32) error {
 		f = &stepwiseFile{File: f, header: l.header(), steps: steps, turn: s.writeback.stepping}
 	}
 	l.r.mu.RUnlock()
-	return chunkError(l.r.id, s.syncFile(l, f, func(err error) error { return s.failSync(l, known, err) }))
+	var later func()
+	if lazy {
+		later = func() { s.markDirty(l) }
+	}
+	return chunkError(l.r.id, s.syncFile(l, f, later, func(err error) error { return s.failSync(l, known, err) }))
 }
 
 // syncFile syncs the file of a layer, and calls fail if that fails. If several goroutines sync the
 // same open file, the kernel reports a failed write to only one of them. So they take turns, and
-// after a failure, a later caller does not trust a sync without an error.
-func (s *Store) syncFile(l *layer, f disk.File, fail func(error) error) error {
+// after a failure, a later caller does not trust a sync without an error. later is that of
+// guard.sync.
+func (s *Store) syncFile(l *layer, f disk.File, later func(), fail func(error) error) error {
 	o := l.open()
 	o.syncing.Lock()
 	defer o.syncing.Unlock()
@@ -80,9 +90,9 @@ func (s *Store) syncFile(l *layer, f disk.File, fail func(error) error) error {
 		return storeapi.ErrIO
 	}
 	o.overwrites.beginSync()
-	err := l.syncWithSums(f)
+	err := l.syncWithSums(f, later)
 	if s.options.LeftOut.Has(rules.R8) && err != nil {
-		err = l.syncWithSums(f)
+		err = l.syncWithSums(f, later)
 	}
 	if err != nil {
 		return fail(err)
@@ -102,7 +112,7 @@ func (s *Store) syncAlone(l *layer) error {
 	if l.f == nil || !l.dirty.Swap(false) {
 		return nil
 	}
-	if err := l.syncWithSums(l.f); err != nil {
+	if err := l.syncWithSums(l.f, nil); err != nil {
 		return chunkError(l.r.id, s.failSync(l, l.table != nil, err))
 	}
 	l.open().overwrites.reset()
@@ -122,7 +132,7 @@ func (s *Store) syncEach(layers []*layer, width int, progress func()) []error {
 
 // syncMany is syncEach with a width of manySyncs. It leaves all parallelSyncs to requests.
 func (s *Store) syncMany(layers []*layer, progress func()) []error {
-	atOnce := func(l *layer) error { return s.syncPinned(l, nil) }
+	atOnce := func(l *layer) error { return s.syncPinned(l, nil, false) }
 	sync := func(l *layer) error { return l.sync.do(func() error { return s.covering(l, atOnce) }) }
 	return s.syncEachBy(sync, layers, manySyncs, progress)
 }

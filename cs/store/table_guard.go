@@ -14,7 +14,8 @@ import (
 //  1. The first write of a code to an unguarded page writes the whole page, with markers.
 //  2. After the next sync of the file, the header gets the page's flag.
 //  3. The file is synced again. No recovery would restore the lost flag of a clean replica, and a
-//     zeroed entry on its page would then read as an absent block.
+//     zeroed entry on its page would then read as an absent block. A checkpoint only leaves the
+//     layer dirty, so that its next sync does this, at the latest before the replica is clean.
 //
 // A power cut therefore never leaves a flag without its page. If it interrupts these steps, the
 // next write to the page, recovery of the replica or scrub repeats them.
@@ -37,11 +38,16 @@ func (g *guard) whole(block uint32) bool {
 	return (g.header.Load().Guarded | chunk.Pages(g.written.Load())).Has(block)
 }
 
-// sync syncs the file, and durably guards the pages that were whole before.
-func (g *guard) sync(f disk.File) error {
+// sync syncs the file, and durably guards the pages that were whole before. With later, it calls
+// that instead of syncing the new flags.
+func (g *guard) sync(f disk.File, later func()) error {
 	old := g.header.Load()
 	err := g.syncAndFlag(f)
-	if err == nil && g.header.Load() != old {
+	switch {
+	case err != nil || g.header.Load() == old:
+	case later != nil:
+		later()
+	default:
 		if err = f.Sync(); err != nil {
 			g.reset()
 		}

@@ -121,7 +121,7 @@ func (s *Store) clearLayer(r *replica, l *layer, w *clearing) error {
 	if err := w.storeTable(); err != nil {
 		return s.fail(r, "block table write", err)
 	}
-	return s.syncFile(l, w.f, func(err error) error { return s.fail(r, "sync", err) })
+	return s.syncFile(l, w.f, nil, func(err error) error { return s.fail(r, "sync", err) })
 }
 
 // storeTable writes the pages that have changed, and those that the crash has left unguarded.

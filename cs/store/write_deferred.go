@@ -136,11 +136,11 @@ func (l *layer) replaceCode(block, code uint32) error {
 }
 
 // syncWithSums syncs the layer's file, including the checksums that were deferred before the call.
-// No other sync of the file is in progress.
-func (l *layer) syncWithSums(f disk.File) error {
+// No other sync of the file is in progress. later is that of guard.sync.
+func (l *layer) syncWithSums(f disk.File, later func()) error {
 	o := l.open()
 	if o.deferred.count.Load() == 0 {
-		return o.guard.sync(f)
+		return o.guard.sync(f, later)
 	}
 	o.deferred.beginSync()
 	if err := o.guard.syncAndFlag(f); err != nil {
@@ -149,7 +149,7 @@ func (l *layer) syncWithSums(f disk.File) error {
 	if err := l.storeCovered(f); err != nil {
 		return err
 	}
-	return o.guard.sync(f)
+	return o.guard.sync(f, later)
 }
 
 // storeCovered writes the checksums of the blocks whose data has become durable, run by run.

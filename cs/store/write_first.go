@@ -214,7 +214,7 @@ func (l *layer) punchAbsent(first, n uint32, code func(block uint32) uint32) (so
 
 // syncFirstWrite syncs changes that must be durable before the next one.
 func (s *Store) syncFirstWrite(l *layer) error {
-	return s.syncFile(l, l.f, func(err error) error { return s.failSync(l, l.table != nil, err) })
+	return s.syncFile(l, l.f, nil, func(err error) error { return s.failSync(l, l.table != nil, err) })
 }
 
 // syncHoles is syncFirstWrite after data without codes were punched. If it fails, the replica

@@ -289,16 +289,22 @@ func (s *Store) writebackLoop() {
 func (s *Store) syncInBackground(layers []*layer, progress func()) []error {
 	w := &s.writeback
 	before, begin := w.synced.get(), w.now()
-	var outcomes []error
+	width, mode := 1, syncMode{lazy: s.journaling()}
+	sync := func(l *layer) error { return s.syncRun(l, mode) }
 	switch {
 	case !w.fastDisk():
-		outcomes = s.syncEach(layers, 1, progress)
-	case w.scattered():
-		outcomes = s.syncMany(layers, progress)
+	case w.scattered(): // as in syncMany
+		atOnce := func(l *layer) error { return s.syncPinned(l, nil, mode.lazy) }
+		width, sync = manySyncs, func(l *layer) error { return s.covering(l, atOnce) }
 	default:
-		stepwise := func(l *layer) error { return l.sync.do(func() error { return s.syncRun(l, true) }) }
-		outcomes = s.syncEachBy(stepwise, layers, parallelSyncs-1, progress)
+		width, mode.stepwise = parallelSyncs-1, true
 	}
+	alone := func(l *layer) error { // a request that shared the run could be left with a dirty layer
+		l.sync.running.Lock()
+		defer l.sync.running.Unlock()
+		return sync(l)
+	}
+	outcomes := s.syncEachBy(alone, layers, width, progress)
 	w.learn(w.synced.get().minus(before), w.now()-begin)
 	s.trimCache()
 	return outcomes
