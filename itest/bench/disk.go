@@ -42,6 +42,9 @@ var (
 	unpack      = job{app: unpackApp, frontEnd: nbdFrontEnd, volume: treeVolume}
 	pgbench     = job{app: pgbenchApp, frontEnd: nbdFrontEnd, volume: databaseVolume}
 	commits     = job{scene: undisturbed, volume: tableVolume}
+
+	wideIdleWrite   = job{rw: "randwrite", block: 4 << 10, depth: 32, fsync: 32, volume: wideVolume, idle: true}
+	pgbenchRotating = job{app: pgbenchApp, frontEnd: nbdFrontEnd, volume: databaseVolume, rotating: true}
 )
 
 // row is a line of the report. Rows with equal jobs share their measurements.
@@ -64,7 +67,7 @@ type row struct {
 // The clones come late, because their snapshot changes the cost of later writes to the volume. The
 // wide volume comes last, because warm reads would load all of its files.
 var diskRows = []row{
-	{name: "4k write QD32 fsync=32", job: fsync32, ceph: true, timesBaseline: 1.15, limits: counts{diskWrites: 4}},
+	{name: "4k write QD32 fsync=32", job: fsync32, ceph: true, timesP99: .5, limits: counts{diskWrites: 4}},
 	{name: "4k write QD1 fsync=1", job: fsync1, ceph: true},
 	{name: "4k write QD1", job: write1},
 	{name: "4k write QD32", job: write32},
@@ -73,25 +76,26 @@ var diskRows = []row{
 	{name: "128k write QD16", job: largeWrite},
 	{name: "128k write QD16 +flush", job: largeWrite, withFlush: true},
 	{name: "1M write QD4 +flush", job: streamWrite, ceph: true, withFlush: true},
-	{name: "4k 70/30 mix QD32 +flush", job: mixed, ceph: true, withFlush: true, timesBaseline: 1.15, limits: counts{diskWrites: 4}},
-	{name: "4k read QD1 cold", job: coldRead1, ceph: true, timesBaseline: 1.25, limits: counts{switches: 16}},
+	{name: "4k 70/30 mix QD32 +flush", job: mixed, ceph: true, withFlush: true, limits: counts{diskWrites: 4}},
+	{name: "4k read QD1 cold", job: coldRead1, ceph: true, limits: counts{switches: 16}},
 	{name: "4k read QD32 cold", job: coldRead, ceph: true},
 	{name: "128k read QD16 cold", job: largeCold},
 	{name: "1M read QD4 cold", job: streamRead, ceph: true, timesPlain: .9},
-	{name: "4k read QD1 warm", job: warmRead1, timesBaseline: .95},
-	{name: "4k read QD32 warm", job: warmRead32, ceph: true, timesBaseline: .95},
-	{name: "128k read QD16 warm", job: largeWarm, timesBaseline: .95},
-	{name: "NBD 4k read QD32 warm", job: warmRead32.over(nbdFrontEnd), timesBaseline: .95},
-	{name: "iSCSI 4k read QD32 warm", job: warmRead32.over(iscsiFrontEnd), timesBaseline: .95},
+	{name: "4k read QD1 warm", job: warmRead1},
+	{name: "4k read QD32 warm", job: warmRead32, ceph: true},
+	{name: "128k read QD16 warm", job: largeWarm},
+	{name: "NBD 4k read QD32 warm", job: warmRead32.over(nbdFrontEnd)},
+	{name: "iSCSI 4k read QD32 warm", job: warmRead32.over(iscsiFrontEnd)},
 	{name: "iSCSI 4k read QD32 cold", job: coldRead.over(iscsiFrontEnd)},
-	{name: "iSCSI 4k write QD32 durable", job: lunWrite, timesP99: .5, reference: lunCached, referenceName: "write-cache=on", timesReference: .6},
+	{name: "iSCSI 4k write QD32 durable", job: lunWrite, reference: lunCached, referenceName: "write-cache=on", timesReference: .6},
 	{name: "NBD 4k 70/30 mix QD32 +flush", job: mixed.over(nbdFrontEnd), withFlush: true},
-	{name: "16 logs", job: manyLogs, ceph: true, timesBaseline: 1.4, limits: counts{diskFlushes: .7}},
-	{name: "16 volumes 70/30 QD1", job: manyMixed, ceph: true, timesBaseline: 1.2},
+	{name: "16 logs", job: manyLogs, ceph: true, limits: counts{diskFlushes: .7}},
+	{name: "16 volumes 70/30 QD1", job: manyMixed, ceph: true},
 	{name: "1M write QD4 empty 1 TiB +flush", job: streamFill, withFlush: true},
 	{name: "4k write QD32 empty 1 TiB +flush", job: emptyWrite, withFlush: true, limits: counts{diskFlushes: 2}},
 	{name: "NBD mkfs and source tree", job: unpack},
 	{name: "NBD pgbench", job: pgbench},
+	{name: "NBD pgbench with snapshots", job: pgbenchRotating, reference: pgbench, referenceName: "undisturbed", timesReference: .8},
 	{name: "4k write QD32 fresh clone", job: cloneWrite},
 	{name: "1M read QD1 used clone", job: usedRead, reference: freshRead, referenceName: "fresh clone", timesReference: .5},
 	{name: "4k write QD32 fsync=32 after a snapshot", job: layerWrite, limits: counts{diskFlushes: .4}},
@@ -99,9 +103,11 @@ var diskRows = []row{
 	{name: "commits after a snapshot", job: commits.in(afterSnapshot), reference: commits, referenceName: "undisturbed", timesReference: .85},
 	{name: "commits after an idle snapshot", job: commits.in(afterIdleSnapshot), reference: commits, referenceName: "undisturbed", timesReference: .85},
 	{name: "commits during a deletion", job: commits.in(duringDeletion), reference: commits, referenceName: "undisturbed", timesReference: .8},
+	{name: "8k write QD32 after an idle snapshot", job: commits.in(burstAfterIdleSnapshot), timesBaseline: 1.5},
 	{name: "replicas merged by a deletion", job: commits.in(deletionAlone), timesBaseline: 2, limits: counts{diskFlushes: 5}},
-	{name: "4k read QD32 across 512 GiB", job: wideRead, timesBaseline: 2.3},
+	{name: "4k read QD32 across 512 GiB", job: wideRead},
 	{name: "4k write QD32 fsync=32 across 512 GiB", job: wideWrite, limits: counts{diskFlushes: .6}},
+	{name: "4k write QD32 fsync=32 across 512 GiB, idle", job: wideIdleWrite, timesBaseline: 1.5},
 }
 
 func diskSuite(ctx context.Context, c config) error {

@@ -12,8 +12,12 @@ import (
 	"syscall"
 	"time"
 
+	"golang.org/x/sync/errgroup"
+
+	"pstorage/internal/retry"
 	"pstorage/itest/harness/eventually"
 	"pstorage/itest/harness/workload"
+	"pstorage/meta/metapb"
 )
 
 // The applications that a job can run instead of fio.
@@ -194,9 +198,18 @@ func (s *site) createDatabase(ctx context.Context, v volume) error {
 }
 
 // runPgbench runs pgbench's default transactions, for whole seconds.
-func (s *site) runPgbench(ctx context.Context, v volume, duration time.Duration) (w work, err error) {
+func (s *site) runPgbench(ctx context.Context, j job, duration time.Duration) (w work, err error) {
 	duration = max(duration.Round(time.Second), time.Second)
-	err = s.withDevice(ctx, v, func(device string) error {
+	if j.rotating {
+		ended := make(chan struct{})
+		var rotation errgroup.Group
+		rotation.Go(func() error { return s.rotateSnapshots(ctx, j.volume, ended) })
+		defer func() {
+			close(ended)
+			err = errors.Join(err, rotation.Wait())
+		}()
+	}
+	err = s.withDevice(ctx, j.volume, func(device string) error {
 		return withMount(ctx, device, func(dir string) error {
 			err := database(dir).pgbench(ctx, "--no-vacuum", "--client="+pgbenchClients, fmt.Sprint("--time=", duration.Seconds()), "--log")
 			if err != nil {
@@ -208,6 +221,25 @@ func (s *site) runPgbench(ctx context.Context, v volume, duration time.Duration)
 		})
 	})
 	return w, err
+}
+
+// snapshotInterval stands for the hour of a schedule.
+const snapshotInterval = 2 * time.Second
+
+// rotateSnapshots does what a schedule does that keeps one snapshot. It leaves none at the end.
+func (s *site) rotateSnapshots(ctx context.Context, v volume, ended <-chan struct{}) (err error) {
+	for n, running := 0, true; running && err == nil; n++ {
+		if running = n == 0 || retry.Wait(ended, snapshotInterval); running {
+			_, err = s.cluster.Run(ctx, "snapshot", "create", v.name(), "--name", fmt.Sprint("s", n))
+		}
+		if n > 0 && err == nil {
+			_, err = s.cluster.Run(ctx, "snapshot", "delete", fmt.Sprint(v.name(), "@s", n-1), "--yes")
+		}
+	}
+	if err != nil {
+		return err
+	}
+	return s.cluster.AwaitFile(ctx, "/"+v.name(), settleTimeout, func(f *metapb.FileInfo) bool { return len(f.Layers) == 1 })
 }
 
 // takeLatencies reads and removes pgbench's log of transactions.

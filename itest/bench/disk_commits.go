@@ -24,6 +24,8 @@ const (
 	afterIdleSnapshot scene = "commits after an idle snapshot"
 	duringDeletion    scene = "commits during a deletion"
 	deletionAlone     scene = "deletion" // Its requests are the merged replicas.
+
+	burstAfterIdleSnapshot scene = "writes after an idle snapshot"
 )
 
 func (j job) in(s scene) job {
@@ -106,6 +108,13 @@ func (d *modelDatabase) commit() error {
 	return d.commitUntil(func() bool { return len(d.latencies) == sceneCommits })
 }
 
+// burst writes as many pages as commit does, many at once, and flushes only at the end.
+func (d *modelDatabase) burst() (work, error) {
+	began := time.Now()
+	err := d.write(sceneCommits, func(int64) int64 { return rand.Int64N(tableBytes/tableStride) * tableStride })
+	return work{requests: sceneCommits, writes: sceneCommits, runtime: time.Since(began)}, err
+}
+
 // measured runs commits, and returns their work.
 func (s *site) measured(d *modelDatabase, commit func() error) (work, error) {
 	return s.counted(func() (work, error) {
@@ -118,12 +127,16 @@ func (s *site) measured(d *modelDatabase, commit func() error) (work, error) {
 
 // runScene leaves the volume without a snapshot.
 func (s *site) runScene(ctx context.Context, what scene) (w work, err error) {
-	if what == afterIdleSnapshot {
-		if err := errors.Join(s.awaitClosed(ctx), s.snapshotTable(ctx)); err != nil {
+	if what == afterIdleSnapshot || what == burstAfterIdleSnapshot {
+		if err := errors.Join(s.awaitClosed(ctx, tableVolume), s.snapshotTable(ctx)); err != nil {
 			return w, err
 		}
 	}
 	err = s.withDatabase(ctx, func(d *modelDatabase) (err error) {
+		if what == burstAfterIdleSnapshot {
+			w, err = s.counted(d.burst)
+			return err
+		}
 		if what != afterIdleSnapshot {
 			err = d.activate()
 		}
@@ -141,7 +154,7 @@ func (s *site) runScene(ctx context.Context, what scene) (w work, err error) {
 	switch {
 	case err != nil || what == undisturbed || what == duringDeletion:
 	case what == deletionAlone:
-		if err = s.awaitClosed(ctx); err == nil {
+		if err = s.awaitClosed(ctx, tableVolume); err == nil {
 			w, err = s.counted(func() (work, error) { return s.deleteSnapshot(ctx) })
 		}
 	default:
@@ -193,7 +206,7 @@ func (s *site) mergedReplicas(ctx context.Context) (total int64, err error) {
 	return total, err
 }
 
-// awaitClosed waits until the front end has closed the volume, which makes its chunks idle.
-func (s *site) awaitClosed(ctx context.Context) error {
-	return s.cluster.AwaitFile(ctx, "/"+tableVolume.name(), settleTimeout, func(f *metapb.FileInfo) bool { return f.Holder == "" })
+// awaitClosed waits until the front end has closed a volume, which makes its chunks idle.
+func (s *site) awaitClosed(ctx context.Context, v volume) error {
+	return s.cluster.AwaitFile(ctx, "/"+v.name(), settleTimeout, func(f *metapb.FileInfo) bool { return f.Holder == "" })
 }

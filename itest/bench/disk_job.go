@@ -37,6 +37,8 @@ type job struct {
 	warm                bool          // It reads cached data. Other reads begin with an empty cache.
 	writeCache          bool          // Its LUN acknowledges writes before they are durable.
 	snapshot            bool          // It follows a snapshot of the idle volume.
+	idle                bool          // No chunk of its volume is in an activity log at first.
+	rotating            bool          // Snapshots are taken and deleted meanwhile.
 	scene               scene         // It runs the model of a database instead.
 	neighbor            *job          // It saturates the disks meanwhile.
 	delay               time.Duration // of the network
@@ -91,6 +93,8 @@ func (j job) String() string {
 	add(j.long, "long")
 	add(j.warm, "warm")
 	add(j.snapshot, "snapshot")
+	add(j.idle, "idle")
+	add(j.rotating, "with snapshots")
 	add(j.frontEnd == nbdFrontEnd, "NBD")
 	add(j.frontEnd == iscsiFrontEnd, "iSCSI")
 	add(j.writeCache, "cached")
@@ -248,7 +252,7 @@ func (s *site) generate(ctx context.Context, c config, j job, duration time.Dura
 		case j.app == unpackApp:
 			return s.runUnpack(ctx, c, j.volume)
 		case j.app == pgbenchApp:
-			return s.runPgbench(ctx, j.volume, duration)
+			return s.runPgbench(ctx, j, duration)
 		}
 		return s.runFio(ctx, c, j, duration)
 	})

@@ -131,6 +131,10 @@ func (c config) schedule(j job) (rounds int, duration time.Duration) {
 	switch {
 	case j.long:
 		return 1, c.long
+	case j.idle: // A longer run would make most chunks active.
+		return c.rounds, min(c.time, 1500*time.Millisecond)
+	case j.app == pgbenchApp:
+		return min(c.rounds, 3), max(c.time, 4*snapshotInterval)
 	case j.volume == wideVolume:
 		return min(c.rounds, 3), max(c.time, 5*time.Second)
 	}

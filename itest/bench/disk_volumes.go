@@ -195,6 +195,8 @@ func (s *site) warmUp(ctx context.Context, c config, j job) error {
 	switch {
 	case j.volume != wideVolume:
 		return nil
+	case j.idle:
+		return s.awaitClosed(ctx, j.volume)
 	case j.writes():
 		return s.sweep(ctx, c, "write", fsm.DefaultChunkSize)
 	}
