@@ -31,7 +31,7 @@ func (tx *txn) alter(c *fsmpb.Alter) (*Altered, error) {
 					tx.growToCover(f.File, n, ch.Index)
 				}
 				if o.Err == nil && ch.Lost {
-					LostWrites{tx}.add(f.File, n)
+					LostWrites{tx}.add(f.File, n, ch.Outdated)
 				}
 			}
 			out.Outcomes = append(out.Outcomes, o)

@@ -92,6 +92,8 @@ const (
 	SANLevel = 14
 	// PromiseLevel: files record whether their holders have promised durable writes (Node.promise).
 	PromiseLevel = 15
+	// OutdatedLevel: a loss says whether durable writes may be among it (Change.outdated).
+	OutdatedLevel = 15
 	// AliasLevel: imports and NBD exports record how users know their snapshots (origin_uuid,
 	// snapshot_name).
 	AliasLevel = 15

@@ -111,9 +111,10 @@ func (t LostWrites) setWritesThrough(l *scrubpb.LossChange_Lease) {
 	t.tx.put(t.tx.cluster, writesThroughKey(l.File), nodeKey(l.Epoch))
 }
 
-// add notes that no replica of a chunk is known to have kept its unflushed writes.
-func (t LostWrites) add(file uint64, n *fsmpb.Node) {
-	if LostChunks(t).Stored() && !n.Copying && !t.AllDurable(file, n) {
+// add notes that no replica of a chunk is known to have kept its unflushed writes or, if it is
+// outdated, its durable ones.
+func (t LostWrites) add(file uint64, n *fsmpb.Node, outdated bool) {
+	if LostChunks(t).Stored() && !n.Copying && (outdated || !t.AllDurable(file, n)) {
 		t.mark(lostWritesPrefix, file, FirstLayer)
 	}
 }

@@ -9,8 +9,10 @@ import (
 
 	"pstorage/meta/chunks/sessions"
 	"pstorage/meta/fsm"
+	"pstorage/meta/fsm/fsmpb"
 	"pstorage/meta/metapb"
 	"pstorage/meta/metatest"
+	"pstorage/meta/scrubpb"
 )
 
 // If the source dies, it was often one of two replicas in sync, and writers wait for the rebuild.
@@ -212,4 +214,27 @@ func TestABlockedChunkTriesEachTargetOnceBeforeItRepeatsOne(t *testing.T) {
 		c.s[3].Start()
 		c.Within(12*time.Second, "the chunk is writable", func() bool { return len(c.Chunk(c.v.File, 0).Insync) == 2 })
 	})
+}
+
+func TestAnOutdatedSourceRaisesAWarningEvenIfAllWritesWereDurable(t *testing.T) {
+	for cause, want := range map[uint32]bool{sessions.CauseMachineDied: false, sessions.CauseOutdated: true} {
+		play(t, func(t *testing.T, c *scene) {
+			promise := &scrubpb.LossChange_Promise{File: c.v.File, Epoch: c.v.Epoch, Number: 1}
+			c.Do(&fsmpb.Command{Command: &fsmpb.Command_ChangeLosses{ChangeLosses: &scrubpb.LossChange{Promises: []*scrubpb.LossChange_Promise{promise}}}})
+			keys := metatest.Keys(c.v.File, chunks)
+			for _, s := range c.s {
+				s.Crash(cause, keys...)
+			}
+			for _, s := range c.s {
+				s.Start()
+			}
+			c.Within(10*time.Second, "all in sync again", func() bool { return c.s[0].Replica(keys[0]).Cause == 0 && c.whole(0, 1, 2) })
+			_ = c.Leader().View(func(v *fsm.View) error {
+				if warned := slices.Contains(v.LostWrites().Files(), c.v.File); warned != want {
+					t.Errorf("cause %d: the warning is %v", cause, warned)
+				}
+				return nil
+			})
+		})
+	}
 }

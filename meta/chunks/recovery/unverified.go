@@ -32,6 +32,7 @@ type newSource struct {
 	key      fsm.ChunkKey
 	version  uint64   // the chunk's
 	behindAt []string // the addresses of behind
+	outdated bool     // the source may lack flushed writes, and the level can record that
 	noted    bool     // an earlier pass has committed the loss
 	awaited  bool     // a client waits for it
 	present  int      // how many members are up
@@ -198,6 +199,8 @@ func (e *Engine) resolveOne(v *fsm.View, k fsm.ChunkKey, wait absenceWait, drops
 	default:
 		a := newSource{resolution: r, key: k, version: c.Version, present: len(up)}
 		a.lost = a.lost && !a.isTrial() // a trial loses nothing
+		a.outdated = v.Level() >= fsm.OutdatedLevel &&
+			slices.ContainsFunc(all, func(c condition) bool { return c.server == r.source && c.freshness() == outdated })
 		for _, server := range append([]uint32{r.source}, r.helpers...) {
 			a.judged = append(a.judged, up[server])
 		}
@@ -307,7 +310,7 @@ func (e *Engine) noteLosses(ctx context.Context, all []newSource) (sources []new
 		var marks changes
 		for _, a := range part {
 			if a.lost && !a.noted {
-				marks.add(a.key, &fsmpb.Change{Version: a.version, Lost: true})
+				marks.add(a.key, &fsmpb.Change{Version: a.version, Lost: true, Outdated: a.outdated})
 			}
 		}
 		if marks.count == 0 {

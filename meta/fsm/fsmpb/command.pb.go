@@ -4682,6 +4682,7 @@ type Change struct {
 	Recreated     []uint32               `protobuf:"varint,9,rep,packed,name=recreated,json=anew,proto3" json:"recreated,omitempty"`           // the chunk is recreated on these servers, with all blocks lost: each server that had it in sync was dropped by force
 	Found         []uint32               `protobuf:"varint,10,rep,packed,name=found,proto3" json:"found,omitempty"`                            // the metadata were recovered, and did not have these servers as in sync ...
 	FoundVersion  uint64                 `protobuf:"varint,11,opt,name=found_version,json=foundVersion,proto3" json:"found_version,omitempty"` // ... at this version, higher than the one above (0: they did not have the chunk)
+	Outdated      bool                   `protobuf:"varint,800,opt,name=outdated,proto3" json:"outdated,omitempty"`                            // with lost: flushed writes may be lost too. The proposer checks the level
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -4791,6 +4792,13 @@ func (x *Change) GetFoundVersion() uint64 {
 		return x.FoundVersion
 	}
 	return 0
+}
+
+func (x *Change) GetOutdated() bool {
+	if x != nil {
+		return x.Outdated
+	}
+	return false
 }
 
 type CreateServer struct {
@@ -14149,7 +14157,7 @@ const file_meta_fsm_fsmpb_command_proto_rawDesc = "" +
 	"\acreated\x18\x02 \x01(\x03R\acreated\"3\n" +
 	"\x05Heard\x12\x14\n" +
 	"\x05epoch\x18\x01 \x01(\x04R\x05epoch\x12\x14\n" +
-	"\x05layer\x18\x02 \x01(\rR\x05layer\"\xa3\x02\n" +
+	"\x05layer\x18\x02 \x01(\rR\x05layer\"\xc0\x02\n" +
 	"\x06Change\x12\x14\n" +
 	"\x05index\x18\x01 \x01(\rR\x05index\x12\x18\n" +
 	"\aversion\x18\x02 \x01(\x04R\aversion\x12\x12\n" +
@@ -14163,7 +14171,8 @@ const file_meta_fsm_fsmpb_command_proto_rawDesc = "" +
 	"\trecreated\x18\t \x03(\rR\x04anew\x12\x14\n" +
 	"\x05found\x18\n" +
 	" \x03(\rR\x05found\x12#\n" +
-	"\rfound_version\x18\v \x01(\x04R\ffoundVersion\"\x86\x01\n" +
+	"\rfound_version\x18\v \x01(\x04R\ffoundVersion\x12\x1b\n" +
+	"\boutdated\x18\xa0\x06 \x01(\bR\boutdated\"\x86\x01\n" +
 	"\fCreateServer\x12\x18\n" +
 	"\aaddress\x18\x01 \x01(\tR\aaddress\x12\x12\n" +
 	"\x04host\x18\x02 \x01(\tR\x04host\x12\x18\n" +

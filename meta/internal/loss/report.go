@@ -126,7 +126,8 @@ func (t *Tracker) Conditions(v *fsm.View, add func(health.Condition)) {
 	}
 	const check = `check the guest's file systems and databases, and then run "pstorage acknowledge-loss"`
 	suspect(v.LostWrites().Files(), health.Condition{Code: "writes-lost", Severity: health.Warning, Advice: check,
-		What: "{is|are} possibly missing writes that were not flushed, because no replica is known to have kept them"})
+		What: "{is|are} possibly missing writes that were not flushed, because no replica is known to have kept them. " +
+			"After the loss of a chunk server's journal or directory, flushed ones may be missing too"})
 	suspect(v.LostWrites().Torn(), health.Condition{Code: "torn-blocks-kept", Severity: health.Warning, Advice: check,
 		What: "{has|have} blocks that failed their checksums after a crash. They were kept as interrupted writes, but may be corrupt"})
 	suspect(v.LostWrites().Unrecorded(), health.Condition{Code: "chunks-unrecorded", Severity: health.Failure,
