@@ -24,6 +24,8 @@ type checkpointer struct {
 	kick chan struct{} // capacity 1: half of the journal is in use
 	quit chan struct{}
 
+	flagsDue atomic.Bool // a lazy sync has left a layer dirty
+
 	synced  chan struct{} // capacity 1: the journal was synced (journal_confirm.go)
 	running sync.WaitGroup
 
@@ -40,7 +42,7 @@ func (k *checkpointer) wanted() {
 
 func (s *Store) checkpointLoop() {
 	retry.Every(s.checkpointer.quit, checkpointInterval, s.checkpointer.kick, func() {
-		if s.journal.Err() == nil && (s.journal.Stats().Used > 0 || s.journaledPressure() >= writebackAt) {
+		if s.journal.Err() == nil && (s.checkpointer.flagsDue.Swap(false) || s.journal.Stats().Used > 0 || s.journaledPressure() >= writebackAt) {
 			if err := s.checkpoint(); err != nil && s.journal.Err() == nil {
 				s.journal.Refuse(err) // no space can be freed any more
 			}

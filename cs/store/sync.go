@@ -72,7 +72,10 @@ func (s *Store) syncPinned(l *layer, steps []uint32, lazy bool) error {
 	l.r.mu.RUnlock()
 	var later func()
 	if lazy {
-		later = func() { s.markDirty(l) }
+		later = func() {
+			s.markDirty(l)
+			s.checkpointer.flagsDue.Store(true)
+		}
 	}
 	return chunkError(l.r.id, s.syncFile(l, f, later, func(err error) error { return s.failSync(l, known, err) }))
 }
@@ -282,7 +285,7 @@ func (r *replica) dirtyLayers() []*layer {
 	defer r.mu.RUnlock()
 	var dirty []*layer
 	for _, l := range r.layers {
-		if l.dirty.Load() || l.pins.Load() > 0 || l.provisional.Load() {
+		if l.dirty.Load() || l.pins.Load() > 0 || l.dirty.Load() || l.provisional.Load() { // a lazy sync sets dirty before it unpins
 			dirty = append(dirty, l)
 		}
 	}

@@ -14,8 +14,8 @@ import (
 //  1. The first write of a code to an unguarded page writes the whole page, with markers.
 //  2. After the next sync of the file, the header gets the page's flag.
 //  3. The file is synced again. No recovery would restore the lost flag of a clean replica, and a
-//     zeroed entry on its page would then read as an absent block. A checkpoint only leaves the
-//     layer dirty, so that its next sync does this, at the latest before the replica is clean.
+//     zeroed entry on its page would then read as an absent block. With a journal, a background
+//     sync only leaves the layer dirty. The next checkpoint does this, unless a request needs it.
 //
 // A power cut therefore never leaves a flag without its page. If it interrupts these steps, the
 // next write to the page, recovery of the replica or scrub repeats them.

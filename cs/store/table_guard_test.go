@@ -3,6 +3,8 @@ package store
 import (
 	"strings"
 	"testing"
+	"testing/synctest"
+	"time"
 
 	"pstorage/cs/chunk"
 	"pstorage/cs/disk/disktest"
@@ -37,4 +39,15 @@ func TestACheckpointLeavesNewFlagsToTheNextSync(t *testing.T) {
 		}
 		_ = s.Close()
 	}
+}
+
+func TestNewFlagsAreSyncedWithoutFurtherWrites(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s, _ := journaledStore(t, journalSize, Options{}, idA)
+		must(t, write(s, idA, access, 0, pattern(1, bs)))
+		time.Sleep(2*checkpointInterval + time.Second)
+		if dirty := s.lookup(idA).dirtyLayers(); len(dirty) > 0 {
+			t.Error("the layer is still dirty after two checkpoints")
+		}
+	})
 }
