@@ -30,7 +30,7 @@ func (j *Journal) AppendEntry(id chunk.ID, layer uint32, appended func(Entry)) b
 }
 
 // Entries returns the entries from a record's number on. It is a Replay, and includes the entries
-// among the Remnants, which may have been durable.
+// among the Remnants, which may have been durable. With an error, it returns those read so far.
 func (j *Journal) Entries(from uint64, progress func() error) (all []Entry, err error) {
 	note := func(r *Record) error {
 		if r.isEntry() && r.Seq >= from {

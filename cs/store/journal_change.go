@@ -100,31 +100,31 @@ func DropJournal(fsys disk.FS, dir string) error {
 	return forgetJournal(fsys, dir, func(*saved) []disk.Change { return nil })
 }
 
-// LoseJournal gives up the unreadable journal of a store that is not in use. Replicas that may lack
-// writes from it become stale, so that the cluster rebuilds them from others. Those are the
-// replicas that were open when the store was last used, unless it was closed. If the journal
-// may have had entries, all other replicas become unverified as well, and serve only if no other
-// server has a better one. LoseJournal returns the number of both kinds.
+// LoseJournal gives up the unreadable journal of a store that is not in use. Unless the store was
+// closed, the replicas that may lack writes from it become Outdated: the cluster rebuilds them, and
+// they serve only if no other server has a better one. Those are the open replicas and, if the
+// journal may have had entries, all others. LoseJournal returns their number.
 func LoseJournal(fsys disk.FS, dir string) (incomplete int, err error) {
 	if info, err := Journal(fsys, dir); info == nil { // a sound internal journal is never given up
 		return 0, fmt.Errorf("cannot remove the write journal of %s: %w", dir, cmp.Or(err, ErrNoJournal))
 	}
-	err = forgetJournal(fsys, dir, func(was *saved) (changes []disk.Change) {
+	err = forgetJournal(fsys, dir, func(was *saved) []disk.Change {
 		if was.clean {
 			return nil
 		}
+		changes, _ := was.readEntries(fsys, dir) // those before the damage save their layers
 		for id, rec := range was.replicas {
 			_, open := was.activity[id]
 			if rec.state != InSync && rec.state != Syncing || !open && !was.mayLackEntries() {
 				continue
 			}
-			if incomplete++; !open && rec.state == InSync {
-				changes = append(changes, disk.Change{Key: idKey(kindActivity, id), Value: []byte{byte(Outdated)}}, newMark(id, false))
-				continue
+			incomplete++
+			cause := Outdated
+			if rec.state == Syncing {
+				rec.state, rec.pulled, cause = Stale, false, MachineDied
+				changes = append(changes, disk.Change{Key: idKey(kindReplica, id), Value: rec.encode()})
 			}
-			rec.state, rec.pulled = Stale, false
-			changes = append(changes, disk.Change{Key: idKey(kindReplica, id), Value: rec.encode()},
-				disk.Change{Key: idKey(kindActivity, id), Value: []byte{byte(MachineDied)}})
+			changes = append(changes, disk.Change{Key: idKey(kindActivity, id), Value: []byte{byte(cause)}}, newMark(id, false))
 		}
 		return changes
 	})

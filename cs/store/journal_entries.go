@@ -116,16 +116,17 @@ func (w *saved) mayLackEntries() bool {
 }
 
 // applyEntries applies the journal's newer entries, and returns the changes that make them durable.
+// With an error, those are the entries before the damage.
 func (w *saved) applyEntries(j *journal.Journal, progress func() error) (changes []disk.Change, err error) {
 	all, err := j.Entries(w.entries, progress)
-	if err != nil || len(all) == 0 {
+	if len(all) == 0 {
 		return nil, err
 	}
 	for _, e := range all {
 		w.entries = max(w.entries, e.Seq+1)
 		changes = append(changes, w.applyEntry(e)...)
 	}
-	return append(changes, entriesFrom(w.entries)), nil
+	return append(changes, entriesFrom(w.entries)), err
 }
 
 // applyEntry keeps the cause for which a replica is unverified already, as after Renounce.
@@ -163,13 +164,15 @@ func (g entryLog) recover(was *saved, db disk.StateDB) error {
 	return db.Commit(changes)
 }
 
-// readEntries applies the entries in memory, if the journal is readable.
-func (w *saved) readEntries(fsys disk.FS, dir string) {
+// readEntries is applyEntries for a store that is not in use.
+func (w *saved) readEntries(fsys disk.FS, dir string) ([]disk.Change, error) {
 	if !w.mayLackEntries() {
-		return
+		return nil, nil
 	}
-	if j, err := journal.Open(fsys, w.journal.directory(dir), w.journal.id, w.journal.run, journal.Options{}); err == nil {
-		_, _ = w.applyEntries(j, func() error { return nil }) // Check and Open report a damaged journal
-		_ = j.Close()
+	j, err := journal.Open(fsys, w.journal.directory(dir), w.journal.id, w.journal.run, journal.Options{})
+	if err != nil {
+		return nil, err
 	}
+	defer j.Close()
+	return w.applyEntries(j, func() error { return nil })
 }

@@ -123,7 +123,29 @@ func TestAJournalThatFailsWhileTheStoreRunsCostsNoCleanReplica(t *testing.T) {
 	must(t, err)
 	s = opened(t, m, "cs", Options{})
 	defer s.Close()
-	if all := inventory(s); all[idA].State != Stale || all[idB].State != InSync || all[idB].Unverified != Sound {
+	if all := inventory(s); all[idA].State != Stale && all[idA].Unverified != Outdated || all[idB].Unverified != Sound {
 		t.Errorf("%+v", all)
 	}
+}
+
+func TestADiscardedJournalKeepsTheLayersOfItsReadableEntries(t *testing.T) {
+	s, m := cleanStore(t, idA)
+	must(t, write(s, idA, inLayer(2), 0, pattern(2, bs)))
+	must(t, s.Flush(7, 1))
+	damaged := s.journal.Head()
+	for range 2 {
+		must(t, write(s, idA, inLayer(2), bs, pattern(3, bs)))
+		must(t, s.Flush(7, 1))
+	}
+	m.Restart(false)
+	f, err := m.Open("ssd/" + journal.FileName)
+	must(t, err)
+	_, err = f.WriteAt([]byte("damage"), 2*bs+int64(damaged.Off))
+	must(t, err)
+	_, err = LoseJournal(m, "cs")
+	must(t, err)
+	s = opened(t, m, "cs", Options{})
+	defer s.Close()
+	must(t, s.ClearUnverified(idA, 1, 1, true, nobody))
+	wantBytes(t, s, idA, inLayer(2), 0, pattern(2, bs))
 }

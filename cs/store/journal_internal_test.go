@@ -231,7 +231,7 @@ func TestAMissingInternalJournalHasToBeGivenUpAfterACrash(t *testing.T) {
 	}
 	s = opened(t, m, "cs", internalOptions)
 	defer s.Close()
-	if got := inventory(s)[idA]; got.Unverified != Outdated { // its entry was in the journal too
+	if got := inventory(s)[idA]; got.Unverified != Outdated {
 		t.Errorf("the replica is %+v", got)
 	}
 }

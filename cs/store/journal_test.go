@@ -258,6 +258,8 @@ func TestAStoreIsNotOpenedWithoutItsJournal(t *testing.T) {
 		wantErr(t, err, ErrJournal)
 		wantErr(t, err, fs.ErrNotExist)
 		wantErr(t, DropJournal(m, "cs"), ErrJournal)
+		_, err = Repair(m, "cs", RepairOptions{}, func(string) {})
+		wantErr(t, err, ErrJournal)
 	}
 	n, err := LoseJournal(m, "cs")
 	if must(t, err); n != 2 {
@@ -267,7 +269,7 @@ func TestAStoreIsNotOpenedWithoutItsJournal(t *testing.T) {
 	wantErr(t, err, ErrNoJournal)
 	s = opened(t, m, "cs", Options{})
 	defer s.Close()
-	if all := inventory(s); all[idA].State != Stale || all[idB].State != InSync || all[idB].Unverified != Outdated {
+	if all := inventory(s); all[idA].Unverified != Outdated || all[idB].Unverified != Outdated {
 		t.Errorf("%+v", all)
 	}
 	must(t, s.ClearUnverified(idB, 1, 1, true, nobody)) // as a last resort

@@ -295,6 +295,8 @@ type saved struct {
 
 	provisional map[chunk.ID]uint32 // the layer whose file is not durable
 	generation  Generation
+
+	unread error // why readState could not apply all entries of the journal
 }
 
 func loadState(db disk.StateDB) (*saved, error) {

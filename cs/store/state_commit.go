@@ -70,7 +70,7 @@ func (c *committer) add(changes []disk.Change) *batch {
 }
 
 // maxStaged limits the changes that wait for a transaction, and so its need for space.
-const maxStaged = 4096
+const maxStaged = 1024
 
 // stage adds changes to the next transaction without starting it. The journal has them meanwhile.
 func (c *committer) stage(changes ...disk.Change) {

@@ -17,7 +17,7 @@ import (
 func readState(fsys disk.FS, dir string) (*saved, error) {
 	was, err := readDatabase(fsys, dir)
 	if err == nil {
-		was.readEntries(fsys, dir)
+		_, was.unread = was.readEntries(fsys, dir)
 	}
 	return was, err
 }

@@ -54,6 +54,8 @@ func Repair(fsys disk.FS, dir string, o RepairOptions, report func(string)) (don
 	case errors.Is(err, ErrFormat):
 		r.say("cannot read the database: %v", err)
 		was, err = r.rebuild(o)
+	case err == nil && was.unread != nil: // interrupted writes would pass for damage, and new layers for strays
+		return done, fmt.Errorf("cannot repair %s: %w: %w; first restore the journal, or discard it with configure-cs -d --force", dir, ErrJournal, was.unread)
 	}
 	if err == nil {
 		err = r.replicas(was)

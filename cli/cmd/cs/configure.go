@@ -173,7 +173,7 @@ func loseJournal(env *cmdutil.Env, f journalFlags) (int, error) {
 	}
 	if !f.yes {
 		question := "Writes that exist only in the journal will be lost on this server. The cluster rebuilds them from other " +
-			"replicas, if any exist. Discard the journal?"
+			"replicas. A volume that has none may lose flushed writes. Discard the journal?"
 		if err := env.Confirm(question, "-y"); err != nil {
 			return 0, err
 		}
