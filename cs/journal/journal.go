@@ -76,7 +76,7 @@ type Journal struct {
 	pending    []byte   // the ring up to head, from the beginning of the first page that is not written completely
 	live       liveBlocks
 	base       int64     // bytes in use when the checkpoint under way began
-	done       int       // files that this checkpoint has made durable, ...
+	done       int       // parts of its work that this checkpoint has done, ...
 	all        int       // ... of so many
 	nextExcess time.Time // when the next reservation may exceed what is allowed
 	err        error     // why the journal has failed

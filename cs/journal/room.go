@@ -35,7 +35,7 @@ func (j *Journal) allowed() int64 {
 	return from + (limit-from)*int64(j.done+1)/int64(j.all+1)
 }
 
-// Proceeds reports the progress of a checkpoint: done of all files are durable. A checkpoint begins
+// Proceeds reports the progress of a checkpoint: done of all parts of its work. A checkpoint begins
 // with done 0, and has ended when both are 0.
 func (j *Journal) Proceeds(done, all int) {
 	j.mu.Lock()

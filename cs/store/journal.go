@@ -91,9 +91,10 @@ func (s *Store) checkpoint() error {
 // checkpointer.one.
 func (s *Store) syncDirty() error {
 	dirty := s.takeDirty()
-	var done atomic.Int64
-	s.journal.Proceeds(0, len(dirty))
-	errs := s.syncInBackground(dirty, func() { s.journal.Proceeds(int(done.Add(1)), len(dirty)) })
+	progress := beginProgress(s.journal, len(dirty))
+	s.writeback.progress.Store(progress)
+	errs := s.syncInBackground(dirty, progress.file)
+	s.writeback.progress.Store(nil)
 	var failed []*layer
 	for i, err := range errs {
 		if err != nil { // the replica has failed, and may have been dropped meanwhile

@@ -67,7 +67,7 @@ func (s *Store) syncPinned(l *layer, steps []uint32, lazy bool) error {
 		return nil
 	}
 	if len(steps) > 0 {
-		f = &stepwiseFile{File: f, header: l.header(), steps: steps, turn: s.writeback.stepping}
+		f = &stepwiseFile{File: f, header: l.header(), steps: steps, turn: s.writeback.stepping, progress: s.writeback.progress.Load()}
 	}
 	l.r.mu.RUnlock()
 	var later func()

@@ -78,6 +78,7 @@ type writeback struct {
 	done chan struct{}
 
 	stepping chan struct{} // capacity 1: a file is being written back in steps
+	progress atomic.Pointer[checkpointProgress]
 
 	mu    sync.Mutex
 	queue []*layer // layers that were added to flushed, the oldest first

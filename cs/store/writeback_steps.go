@@ -1,10 +1,12 @@
 package store
 
 import (
+	"sync/atomic"
 	"time"
 
 	"pstorage/cs/chunk"
 	"pstorage/cs/disk"
+	"pstorage/cs/journal"
 )
 
 // A sync gives the disk all dirty pages of a file at once. At a checkpoint, that is thousands of
@@ -40,6 +42,8 @@ type stepwiseFile struct {
 	header chunk.Header
 	steps  []uint32
 	turn   chan struct{}
+
+	progress *checkpointProgress
 }
 
 func (f *stepwiseFile) Sync() error {
@@ -62,12 +66,45 @@ func (f *stepwiseFile) writeBack() error {
 		return nil
 	}
 	from := f.header.DataOffset(0)
-	for _, end := range steps {
+	for i, end := range steps {
 		to := f.header.DataOffset(end)
 		if err := f.AwaitWriteBack(from, to-from); err != nil {
 			return err
 		}
 		from = to
+		f.progress.step(i, len(steps))
 	}
 	return nil
+}
+
+// fileParts is the resolution of a checkpoint's progress within a file.
+const fileParts = 64
+
+// checkpointProgress tells the journal how far a checkpoint is, which gives writers its space at
+// that rate. If only whole files counted, they would stall for each one.
+type checkpointProgress struct {
+	journal         *journal.Journal
+	all             int
+	synced, stepped atomic.Int64 // parts
+}
+
+// beginProgress lets writers use one file's share of the space in advance.
+func beginProgress(j *journal.Journal, files int) *checkpointProgress {
+	p := &checkpointProgress{journal: j, all: (files+1)*fileParts - 1}
+	j.Proceeds(0, p.all)
+	p.report(0)
+	return p
+}
+
+func (p *checkpointProgress) report(parts int64) {
+	p.journal.Proceeds(min(int(parts)+fileParts-1, p.all), p.all)
+}
+
+func (p *checkpointProgress) file() { p.report(p.synced.Add(fileParts)) }
+
+// step counts step i of a file's n. p is nil outside a checkpoint.
+func (p *checkpointProgress) step(i, n int) {
+	if p != nil {
+		p.report(p.stepped.Add(int64((i+1)*fileParts/n - i*fileParts/n)))
+	}
 }
