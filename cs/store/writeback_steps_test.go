@@ -3,6 +3,7 @@ package store
 import (
 	"errors"
 	"slices"
+	"sort"
 	"sync/atomic"
 	"testing"
 	"testing/synctest"
@@ -129,6 +130,23 @@ func TestAStalledStepDelaysOtherFilesOnlyBriefly(t *testing.T) {
 		time.Sleep(flushTime)
 		if synctest.Wait(); steps.Load() != 1 || synced.Load() != 1 {
 			t.Errorf("%d steps have begun and %d files are synced, want 1 and 1", steps.Load(), synced.Load())
+		}
+	})
+}
+
+func TestWritersGetJournalSpaceWithEachStep(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s, m := scatteredStore(t, idA)
+		var room []int
+		m.Fails(func(step disktest.Step) error {
+			if step.Op == disktest.OpAwait {
+				room = append(room, sort.Search(8<<20, func(n int) bool { return !s.journal.HasRoom(int64(n)) }))
+			}
+			return nil
+		})
+		checkpointed(t, s)
+		if len(room) != 2 || room[1] < room[0]+1<<19 {
+			t.Errorf("before each step, writers may take %v bytes", room)
 		}
 	})
 }
