@@ -11,11 +11,13 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// A cluster is unhealthy when a tenth of its disks or less is free. With these margins, the tests'
-// own data does not take a file system there.
+// A cluster is unhealthy when a tenth of its disks or less is free. These are the margins above
+// that which the tests need for their own data.
 const (
 	minFreeBytes   = 3 << 30
 	minFreePercent = 15
+	// ampleBytes is preferred for the long tiers, whose parallel clusters can take over 12 GiB.
+	ampleBytes = 20 << 30
 )
 
 // New creates a directory for temporary files, on a file system that is not low on space. Memory is
@@ -27,7 +29,11 @@ func New(preferMemory bool) (string, error) {
 		candidates = slices.Insert(candidates, 0, memory)
 	}
 	parent := os.TempDir()
-	if i := slices.IndexFunc(candidates, isUsable); i >= 0 {
+	i := slices.IndexFunc(candidates, isAmple)
+	if i < 0 || preferMemory {
+		i = slices.IndexFunc(candidates, isUsable)
+	}
+	if i >= 0 {
 		parent = candidates[i]
 	} else {
 		fmt.Printf("warning: %s is low on space, so test clusters may be unhealthy. Set TMPDIR to a file system with %d GiB and %d%% free.\n",
@@ -47,4 +53,9 @@ func isUsable(dir string) bool {
 	}
 	hasSpace := fs.Bavail*uint64(fs.Bsize) >= minFreeBytes && fs.Bavail*100 >= fs.Blocks*minFreePercent
 	return hasSpace && fs.Flags&unix.ST_NOEXEC == 0
+}
+
+func isAmple(dir string) bool {
+	var fs unix.Statfs_t
+	return isUsable(dir) && unix.Statfs(dir, &fs) == nil && (fs.Bavail-fs.Blocks/10)*uint64(fs.Bsize) >= ampleBytes
 }
