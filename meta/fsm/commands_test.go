@@ -120,9 +120,21 @@ func TestEveryFieldHasALevelThatIsChecked(t *testing.T) {
 			continue
 		}
 		for _, field := range fieldsBelow(commands.Get(i).Message(), Level) {
+			if field.FullName() == "pstorage.meta.fsm.v1.Change.outdated" { // see TestAnOutdatedLossNeedsItsLevel
+				continue
+			}
 			if fieldLevel(field) > numberedLevel { // SweptBlock.bits is only set for shards, which need that level
 				t.Errorf("%s needs a level, but levelByNumbers skips the command %s", field.FullName(), commands.Get(i).Name())
 			}
+		}
+	}
+}
+
+func TestAnOutdatedLossNeedsItsLevel(t *testing.T) {
+	for outdated, want := range map[bool]uint64{false: FirstLevel, true: OutdatedLevel} {
+		c := &fsmpb.Alter{Files: []*fsmpb.FileChanges{{}, {Changes: []*fsmpb.Change{{}, {Lost: true, Outdated: outdated}}}}}
+		if got := LevelOf(&fsmpb.Command{Command: &fsmpb.Command_Alter{Alter: c}}); got != want {
+			t.Errorf("%v needs level %d, want %d", c, got, want)
 		}
 	}
 }

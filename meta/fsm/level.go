@@ -145,10 +145,22 @@ func levelOfAttributes(names []string) (level uint64) {
 // about chunks, which are large and frequent.
 func levelByNumbers(c *fsmpb.Command) uint64 {
 	switch c.Command.(type) {
-	case *fsmpb.Command_Allocate, *fsmpb.Command_Alter, *fsmpb.Command_Swept, *fsmpb.Command_Forget:
+	case *fsmpb.Command_Alter:
+		return alterLevel(c.GetAlter())
+	case *fsmpb.Command_Allocate, *fsmpb.Command_Swept, *fsmpb.Command_Forget:
 		return 0
 	}
 	return messageLevel(c.ProtoReflect())
+}
+
+// alterLevel checks the only numbered field of the command without reflection.
+func alterLevel(c *fsmpb.Alter) uint64 {
+	for _, f := range c.GetFiles() {
+		if slices.ContainsFunc(f.GetChanges(), (*fsmpb.Change).GetOutdated) {
+			return OutdatedLevel
+		}
+	}
+	return 0
 }
 
 func messageLevel(m protoreflect.Message) (level uint64) {
