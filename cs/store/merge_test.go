@@ -457,7 +457,7 @@ func testAMergeThatTheDatabaseCouldNotRecordLosesNoLaterWrite(t *testing.T) {
 		writeLong(t, s, top, 0, pattern(2, n*bs))
 		must(t, s.Flush(7, 1))
 		must(t, s.MarkGone(7, 1, 2))
-		s.db.db = unsure{s.db.db}
+		must(t, s.db.submit(func(error) { s.db.db = unsure{s.db.db} }).wait()) // in the committer's goroutine
 		wantErr(t, s.Merge(idA, freely), storeapi.ErrIO)
 		want := pattern(2, bs)
 		if later := pattern(3, bs); write(s, idA, top, 0, later) == nil && s.Flush(7, 1) == nil {
