@@ -81,11 +81,16 @@ func (j *Journal) write(end uint64, sync bool) error {
 	j.writing.Lock()
 	defer j.writing.Unlock()
 	j.mu.Lock()
-	records, head, err := j.pending, j.head, j.err
+	err := j.err
 	if err != nil || j.written.Load() >= end {
 		j.mu.Unlock()
 		return err
 	}
+	if err := j.copyEntries(); err != nil {
+		j.mu.Unlock()
+		return j.fail("write", err)
+	}
+	records, head := j.pending, j.head
 	begun := int(head.Off % page) // bytes of the last page, which the next write repeats
 	j.pending, j.spare = append(j.spare[:0], records[len(records)-begun:]...), records
 	j.mu.Unlock()

@@ -37,13 +37,14 @@
 //	44  u32 blocks
 //	48  u32 code: 0 or 1 of package chunk, of all blocks, and that is all; 3: all are lost (chunk.Lost);
 //	        4: each block has a sum, a tag and data; 2 (version 1): the same without tags;
-//	        5: an Entry, whose first block and blocks are 0
+//	        5: an Entry, with 0 blocks; in a copy, "first block" is its distance in records from the original
 //	52      zeros
 //	64  u32 per block: its sum
 //	   [16] per block: its tag, the AES-GMAC of its data with the id as the key and a nonce of zeros
 //	        zeros, to a multiple of 512
 //	        data of the blocks, each of which must match its sum and its tag
 //
+// Each entry is repeated in a later page of the same write, so one damaged page cannot hide it.
 // Entries need no new version, because releases before 0.6 refuse a store that may have any.
 //
 // The upper 20 bits of a record's number are its run, the lower 44 count the records of the run.

@@ -33,7 +33,7 @@ func wantEntries(t *testing.T, j *Journal, from uint64, want []Entry) {
 func TestEntriesKeepTheirFormat(t *testing.T) {
 	j, _ := withEntries(t, disktest.NewMem(1))
 	got := make([]byte, unit)
-	must(t, j.get(got, j.Head().Off-unit))
+	must(t, j.get(got, unit+uint64(RoomFor(1))))
 	golden := filepath.Join("testdata", "entry.record")
 	if *update {
 		must(t, os.WriteFile(golden, got, 0o644))
@@ -62,12 +62,33 @@ func TestAnEntryBehindADamagedRecordCounts(t *testing.T) {
 	wantEntries(t, opened(t, m, 2, Options{}), 0, entries)
 }
 
+func TestNoDamagedPageHidesAnUnconfirmedEntry(t *testing.T) {
+	for _, n := range []int{1, 2, 7, 8, 9, 20} {
+		for off, end := uint64(0), uint64(page); off < end; off += page {
+			m := disktest.NewMem(1)
+			j := begun(t, m, Options{})
+			var entries []Entry
+			for i := range n {
+				j.AppendEntry(chunk.ID{File: 7, Index: uint32(i)}, 0, func(e Entry) { entries = append(entries, e) })
+			}
+			must(t, j.Sync())
+			end = j.Head().Off
+			must(t, j.put(make([]byte, page), off))
+			wantEntries(t, opened(t, m, 2, Options{}), 0, entries)
+		}
+	}
+}
+
 func TestAnEntryDoesNotWaitForSpace(t *testing.T) {
 	j := begun(t, disktest.NewMem(1), Options{})
 	appended := int64(0)
 	for j.AppendEntry(chunk.ID{File: 7}, 0, func(Entry) { appended++ }) && appended <= testRing {
 	}
-	if appended != j.capacity()/unit {
+	if appended != j.capacity()/(unit+roomForCopy) {
 		t.Errorf("%d entries fit into %d bytes", appended, j.capacity())
+	}
+	must(t, j.Sync())
+	if taken, used := j.taken.Load(), j.Stats().Used; taken != used {
+		t.Errorf("%d bytes are taken, and %d used", taken, used)
 	}
 }

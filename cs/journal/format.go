@@ -226,7 +226,7 @@ func decodeFixed(p []byte) (r Record, s shape, err error) {
 	end := uint64(r.First) + uint64(r.Blocks)
 	hasData := r.Code == withData || r.Code == withTags
 	switch {
-	case r.Code == entryCode && end == 0:
+	case r.Code == entryCode && r.Blocks == 0:
 	case r.Blocks == 0, end > chunk.MaxBlocks, r.Code > withTags, hasData && r.Blocks > maxBlocks:
 		return r, s, fmt.Errorf("%w: invalid record for blocks %d+%d with code %d", ErrFormat, r.First, r.Blocks, r.Code)
 	case hasData:

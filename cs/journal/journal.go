@@ -74,6 +74,7 @@ type Journal struct {
 	head       Position // of the next record
 	tail       uint64   // where the space in use begins
 	pending    []byte   // the ring up to head, from the beginning of the first page that is not written completely
+	uncopied   []Entry  // the entries among those records
 	live       liveBlocks
 	base       int64     // bytes in use when the checkpoint under way began
 	done       int       // parts of its work that this checkpoint has done, ...

@@ -13,6 +13,7 @@ const (
 	EntryReplay
 	EntryOnce
 	EntryLost
+	EntryCopy
 	ruleCount
 )
 
@@ -24,6 +25,7 @@ var about = [ruleCount]struct{ name, without string }{
 	EntryReplay:     {"EntryReplay", "a start ignores the entries in the journal"},
 	EntryOnce:       {"EntryOnce", "a start applies an entry again that a later transaction has undone"},
 	EntryLost:       {"EntryLost", "a replica counts as clean although the journal with its entry is lost"},
+	EntryCopy:       {"EntryCopy", "a damaged entry at the end of the journal is taken for a torn one"},
 }
 
 func (r Rule) String() string { return about[r].name }

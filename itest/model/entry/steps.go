@@ -25,6 +25,7 @@ func (m *Model) Steps(s *state, out []search.Step[state]) []search.Step[state] {
 	step(true, stepLabels[s.step], m.proceed)
 	step(s.crashes < maxCrashes, "the process is killed", (*state).crash)
 	step(s.crashes < maxCrashes, "the power fails", func(s *state) { s.crash(); s.cache = s.disk })
+	step(s.step == readEntries && s.cache.record == nothing, "a sector at the end of the journal is damaged", m.damageEntry)
 	step(s.step == readEntries, "the journal is lost, and given up", m.loseJournal)
 	return out
 }
@@ -92,6 +93,13 @@ func (m *Model) loseJournal(s *state) {
 	s.emptyJournal()
 	if s.db.open || m.Without != EntryLost {
 		s.db.open, s.db.outdated = true, true
+	}
+}
+
+// damageEntry destroys one copy of the last entry. No later record shows that it was durable.
+func (m *Model) damageEntry(s *state) {
+	if m.Without == EntryCopy {
+		s.cache.entry, s.disk.entry = nothing, nothing
 	}
 }
 
