@@ -114,6 +114,17 @@ func TestSmallWritesBypassTheJournalOnlyOnAFastDiskWithRareFlushes(t *testing.T)
 	}
 }
 
+func TestSmallWritesToANewLayerNeverBypassTheJournal(t *testing.T) {
+	s, m := internalStore(t, idA)
+	s.writeback.limit.add(load{seeks: fastSeeks})
+	checkpointed(t, s)
+	s.file(7, false).habit.rarely.Store(true)
+	must(t, write(s, idA, inLayer(2), 0, pattern(1, bs)))
+	if got := flushSyncs(t, s, m); got != "journal" {
+		t.Errorf("a flush syncs %q, want only the journal", got)
+	}
+}
+
 func TestAStoreGoesOnWhenItsInternalJournalFails(t *testing.T) {
 	for _, op := range []disktest.Op{disktest.OpWrite, disktest.OpSync} {
 		s, m := internalStore(t, idA, idB)
@@ -173,7 +184,7 @@ func TestATornJournalIsReportedUntilItsReplicasAreCleared(t *testing.T) {
 	s, m := internalStore(t, idA)
 	must(t, write(s, idA, access, 0, pattern(1, bs)))
 	must(t, s.Flush(7, 1))
-	flip(t, m, internalFile, 2*bs+1000) // behind the two headers, in the data of the record
+	flip(t, m, internalFile, 3*bs+2000) // behind the two headers and the entry, in the data of the record
 	wantAfterCrash := func(torn bool) {
 		t.Helper()
 		m.Restart(false)

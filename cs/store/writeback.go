@@ -143,6 +143,9 @@ func (s *Store) account(l *layer, first, n uint32, cached bool) (bypass bool) {
 	w, b := &s.writeback, &l.open().backlog
 	journaling := s.journaling()
 	prefers := journaling && s.internal && s.prefersBypass(l.r.file, n) && !l.open().deferred.overlaps(first, n)
+	if n <= smallWrite && l.provisional.Load() && s.options.Bypass == nil {
+		prefers = false
+	}
 	b.mu.Lock()
 	had := b.work
 	more := b.add(first, n, l.r.blocks, cached)
