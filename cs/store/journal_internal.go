@@ -21,8 +21,8 @@ import (
 // work:
 //
 //   - Large writes bypass it.
-//   - Small writes bypass it if the disk is fast and the volume rarely flushes, unless their file is
-//     provisional. The flush would then also wait for its directory and a transaction.
+//   - Small writes bypass it if the disk is fast and the volume rarely flushes, unless their file
+//     is provisional. The flush would then also wait for its directory and a transaction.
 //   - Once a write has bypassed it, all writes to that file do, until the file is synced. The next
 //     flush has to sync the file anyway.
 //   - No write begins to bypass it in a file that has many journaled writes which are not synced
