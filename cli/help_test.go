@@ -49,11 +49,23 @@ func TestAllHelpFitsTheTerminal(t *testing.T) {
 }
 
 func TestTheHelpGroupsCommandsByTask(t *testing.T) {
-	clitest.Golden(t, "help.txt", clitest.NewSession(t).Must("--help").Out)
+	clitest.Golden(t, "help.txt", clitest.NewSession(t).Must("help", "--all").Out)
 	for _, c := range cli.Root(&cmdutil.Env{}).Commands() {
 		if c.IsAvailableCommand() && c.GroupID == "" && c.Name() != "version" {
 			t.Errorf("%s belongs to no group", c.Name())
 		}
+	}
+}
+
+func TestTheHelpShowsOnlyEverydayCommands(t *testing.T) {
+	s := clitest.NewSession(t)
+	help := s.Must("--help").Out
+	clitest.Golden(t, "help-everyday.txt", help)
+	if lines := strings.Count(help, "\n"); lines >= 60 {
+		t.Errorf("the help has %d lines", lines)
+	}
+	if got := s.Must("help").Out; got != help {
+		t.Errorf("the help command shows:\n%s", got)
 	}
 }
 

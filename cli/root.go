@@ -42,6 +42,7 @@ func Run(ctx context.Context, env *cmdutil.Env, args []string) int {
 	env.Execute, env.Hint, env.Args = Run, host.UnreachableHint, args
 	root := Root(env)
 	env.UseDefaultCluster(root)
+	manual.ShortenHelp(root, everyday)
 	root.SetArgs(args)
 	root.SetIn(env.In)
 	root.SetOut(env.Out)
@@ -94,9 +95,18 @@ run "pstorage help overview".`,
 	return root
 }
 
+// everyday has the commands that "pstorage --help" lists: the preferred one for each common job.
+var everyday = []manual.Selection{
+	{Title: "Cluster", Commands: []string{"up", "init", "join", "host", "disk", "get-config", "set-config"}},
+	{Title: "Monitoring", Commands: []string{"stat", "top", "get-event", "console"}},
+	{Title: "Volumes", Commands: []string{"create", "ls", "resize", "rename", "set-attr", "rm", "trash", "convert"}},
+	{Title: "Snapshots and backups", Commands: []string{"snapshot", "clone", "backup", "mirror"}},
+	{Title: "Client access", Commands: []string{"iscsi", "nbd", "vhost", "mount"}},
+}
+
 type constructor = func(*cmdutil.Env) *cobra.Command
 
-// groups has the top-level commands by task, in the order of the help: the common ones first.
+// groups has the top-level commands by task, in the order of "pstorage help --all".
 var groups = []struct {
 	title    string
 	commands []constructor

@@ -80,30 +80,45 @@ func synopsis(c *cobra.Command) string {
 	return fill("  ", line, "      ", "")
 }
 
+// sections are the paragraphs of a help text.
+type sections []string
+
+// add appends a section, unless it is empty.
+func (s *sections) add(title, body string) {
+	if body != "" {
+		*s = append(*s, title+":\n"+strings.TrimRight(body, "\n"))
+	}
+}
+
+func (s sections) String() string { return strings.Join(s, "\n\n") }
+
 // usage returns the part of a command's help that follows its description.
 func usage(c *cobra.Command) string {
-	var sections []string
-	add := func(title, body string) {
-		if body != "" {
-			sections = append(sections, title+":\n"+strings.TrimRight(body, "\n"))
-		}
-	}
-	add("Usage", synopsis(c))
+	var text sections
+	text.add("Usage", synopsis(c))
 	if len(c.Aliases) > 0 {
-		add("Aliases", "  "+c.NameAndAliases())
+		text.add("Aliases", "  "+c.NameAndAliases())
 	}
 	for _, g := range groups(c) {
-		var list strings.Builder
-		for _, sub := range g.commands {
-			list.WriteString(wrapLine(fmt.Sprintf("  %-*s  %s", sub.NamePadding(), sub.Name(), sub.Short)) + "\n")
-		}
-		add(g.title, list.String())
+		text.add(g.title, commandList(g.commands))
 	}
-	add("Examples", wrapExamples(c.Example))
-	add("Flags", c.LocalFlags().FlagUsagesWrapped(Width))
-	add("Global flags", c.InheritedFlags().FlagUsagesWrapped(Width))
+	text.add("Examples", wrapExamples(c.Example))
+	text.add("Flags", c.LocalFlags().FlagUsagesWrapped(Width))
+	text.add("Global flags", c.InheritedFlags().FlagUsagesWrapped(Width))
 	if c.HasAvailableSubCommands() {
-		sections = append(sections, fmt.Sprintf("Run '%s COMMAND --help' for more information about a command.", c.CommandPath()))
+		text = append(text, moreHelp(c))
 	}
-	return strings.Join(sections, "\n\n")
+	return text.String()
+}
+
+func commandList(commands []*cobra.Command) string {
+	var list strings.Builder
+	for _, c := range commands {
+		list.WriteString(wrapLine(fmt.Sprintf("  %-*s  %s", c.NamePadding(), c.Name(), c.Short)) + "\n")
+	}
+	return list.String()
+}
+
+func moreHelp(c *cobra.Command) string {
+	return fmt.Sprintf("Run '%s COMMAND --help' for more information about a command.", c.CommandPath())
 }

@@ -15,7 +15,7 @@ func ListHostsCommand(env *cmdutil.Env) *cobra.Command {
 	return &cobra.Command{
 		Use: "list-hosts", Short: "List the hosts that store or serve volumes",
 		Long: `List the hosts that run chunk servers or a front end, or that take part in high availability. To
-list the hosts that have certificates, use list-nodes.`,
+list every host with its daemons and their state, use "pstorage host list".`,
 		Example: "  pstorage -c pcs1 list-hosts",
 		Args:    cmdutil.Exactly(),
 		RunE:    env.RunE(runListHosts),
