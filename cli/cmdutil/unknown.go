@@ -16,12 +16,15 @@ var synonyms = [][]string{
 	{"rm", "delete", "remove", "del", "destroy"},
 	{"create", "add", "new"},
 	{"resize", "grow", "extend", "expand"},
-	{"stat", "status", "health"},
+	{"stat", "status", "health", "info"},
 	{"map", "attach", "connect"},
 	{"unmap", "detach", "disconnect"},
 	{"switch", "rollback", "revert", "restore"},
 	{"config", "get-config", "set-config"},
 }
+
+// volumeNouns precede the verb in other tools. Here, the commands for volumes are at the top level.
+var volumeNouns = []string{"volume", "volumes", "vol", "image", "images"}
 
 // UnknownCommand handles a name that is no sub-command of cmd.
 func (env *Env) UnknownCommand(cmd *cobra.Command, args []string) error {
@@ -29,7 +32,13 @@ func (env *Env) UnknownCommand(cmd *cobra.Command, args []string) error {
 		return nil
 	}
 	message := fmt.Sprintf("unknown command %q", args[0])
-	if near := meant(cmd, args[0]); len(near) > 0 {
+	name := args[0]
+	if !cmd.HasParent() && slices.Contains(volumeNouns, name) {
+		if name = "ls"; len(args) > 1 {
+			name = args[1]
+		}
+	}
+	if near := meant(cmd, name); len(near) > 0 {
 		message += "; did you mean " + strings.Join(near, ", ") + "?"
 	}
 	return Usagef("%s", message)
@@ -75,29 +84,38 @@ func asksForJSON(args []string) (asked bool) {
 	return asked
 }
 
-// meant returns the sub-commands of cmd that mean the same as the name, or else those with similar
-// names.
-func meant(cmd *cobra.Command, name string) (names []string) {
-	var all []string
+// maxNested is the most commands of the next level that are worth suggesting.
+const maxNested = 3
+
+// meant returns the subcommands of cmd that mean the same as the name. Without any, it returns the
+// commands of that name one level down, or else the subcommands with similar names.
+func meant(cmd *cobra.Command, name string) []string {
+	var all, same, nested []string
 	for _, c := range cmd.Commands() {
-		if c.IsAvailableCommand() {
-			all = append(all, c.Name())
-		}
-	}
-	for _, group := range synonyms {
-		if !slices.Contains(group, name) {
+		if !c.IsAvailableCommand() {
 			continue
 		}
-		for _, known := range all {
-			if slices.Contains(group, known) {
-				names = append(names, known)
-			}
+		all = append(all, c.Name())
+		if synonymous(name, c.Name()) {
+			same = append(same, c.Name())
+		}
+		if slices.ContainsFunc(c.Commands(), func(sub *cobra.Command) bool { return sub.IsAvailableCommand() && sub.Name() == name }) {
+			nested = append(nested, c.Name()+" "+name)
 		}
 	}
-	if len(names) == 0 {
-		names = alike(name, all)
+	switch {
+	case slices.Contains(all, name):
+		return []string{name}
+	case len(same) > 0:
+		return same
+	case len(nested) > 0 && len(nested) <= maxNested:
+		return nested
 	}
-	return names
+	return alike(name, all)
+}
+
+func synonymous(a, b string) bool {
+	return slices.ContainsFunc(synonyms, func(group []string) bool { return slices.Contains(group, a) && slices.Contains(group, b) })
 }
 
 // alike returns the names that begin with the given one, or else those with the fewest typing
