@@ -124,7 +124,8 @@ func (c *Cluster) startServers(ctx context.Context) error {
 		group.Go(func() (err error) {
 			c.servers[i], err = cs.Start(ctx, cs.Config{
 				Dir: c.path(name), MDS: c.metaAddresses(), Address: "127.0.0.1:0", Disks: c.config.Disks, ServersInProcess: len(folders),
-				Logger: c.config.Logger.With("service", name), Registry: c.registry(name), InsecureNetwork: c.config.InsecureNetwork,
+				Version: c.config.Version,
+				Logger:  c.config.Logger.With("service", name), Registry: c.registry(name), InsecureNetwork: c.config.InsecureNetwork,
 			})
 			if err != nil {
 				return fmt.Errorf("cannot start chunk server %s: %w", name, err)

@@ -49,6 +49,17 @@ func TestUpReportsAConsoleCertificateThatDoesNotWork(t *testing.T) {
 	})
 }
 
+func TestTheServersOfUpNeedNoUpgrade(t *testing.T) {
+	t.Parallel()
+	u := newUp(t)
+	eventually.Succeeds(t, time.Minute, func() error {
+		if out, err := u.Run(newContext(t), "", "upgrade-check"); !strings.Contains(out, "All daemons run version") {
+			return fmt.Errorf("%s: %v", out, err)
+		}
+		return nil
+	})
+}
+
 func TestUpKeepsVolumesAndDataOverARestart(t *testing.T) {
 	// Not parallel: other tests' writes would delay the shutdown.
 	u := newUp(t, "--volume", "a=64M", "--volume", "b=32M", "--chunk-size", "1M")
