@@ -40,7 +40,7 @@ once, with its effects and a suggested action. The health is one of:
   degraded    a server is down, or some data has fewer replicas than configured
   blocked     writes are waiting for replicas or for free space
   failure     some data cannot be read, or automatic recovery is suspended
-  unknown     a new metadata leader was elected a few seconds ago
+  unknown     the leader waits for reports after an election, or checks chunks for lost blocks
 
 With --check, stat prints one line and exits with a monitoring plugin's code: 0 (OK), 1 (WARNING:
 degraded, or any warning), 2 (CRITICAL: blocked or failure) or 3 (UNKNOWN: also on any error).

@@ -16,9 +16,9 @@ func Command(env *cmdutil.Env) *cobra.Command {
 		Long: `Export volumes to hypervisors and operating systems as LUNs of iSCSI targets. This command is also
 installed as "pstorage-iscsi".
 
-Each target is registered on one host, whose target daemon (targetd) serves it. The target's IP
-addresses must be configured on that host. A target keeps its LUNs, accounts and reservations when
-it moves to another host.
+Each target is registered on one host, whose target daemon (targetd) serves it. Without high
+availability, the target's IP addresses must be configured on that host. A target keeps its LUNs,
+accounts and reservations when it moves to another host.
 
 In these commands, "this host" is the host on which you run the command, as identified by "pstorage
 host-id". The -t flag accepts a full IQN or the name after "iqn.2014-04.com.pstorage:".`,

@@ -41,7 +41,9 @@ func targetCreateCommand(env *cmdutil.Env) *cobra.Command {
 	cmd := &cobra.Command{
 		Use: "create -n NAME [-a IP]... [-u ACCOUNT]", Short: "Create an iSCSI target on this host",
 		Long: "Create an iSCSI target and register it on this host. The new target is stopped and has no LUNs.\n\n" +
-			"The target's addresses must be configured on this host when the target starts. GROUP is the target\n" +
+			"With high availability, choose unused addresses, which then move with the target. An address that\n" +
+			"is configured on this host keeps the target here.\n\n" +
+			"Without high availability, the addresses must be configured on this host. GROUP is the target\n" +
 			"port group of a portal and defaults to 1. In a cluster with front networks (net.front), a target\n" +
 			"created without -a uses this host's address in each of them.\n\n" +
 			"Several targets can have the same set of addresses. They run on one host and move together. With\n" +

@@ -38,7 +38,7 @@ temporary copy, so TMPDIR needs about as much free space as the directory uses.
 
 The newest log entries are shown as if they were committed, although only the other metadata servers
 can confirm that.`,
-		Example: "  pstorage mds-dump /pstorage/pcs1-mds\n  pstorage mds-dump /pstorage/pcs1-mds --chunks --json",
+		Example: "  pstorage mds-dump /var/lib/pstorage/pcs1/mds\n  pstorage mds-dump /var/lib/pstorage/pcs1/mds --chunks --json",
 		Args:    cmdutil.Exactly("DIR"),
 		RunE:    env.RunE(o.run),
 	}

@@ -34,7 +34,7 @@ All volumes are then doubtful, and no space is freed, until you run accept-recov
 Never start the other metadata servers from their old directories again, because that could split
 the cluster in two. Delete those directories first, then start this server with mdsd and add new
 servers with join or make-mds. The command exits with code 5 while another server responds.`,
-		Example: "  pstorage mds-dump /pstorage/pcs1-mds\n  pstorage -c pcs1 mds-recover -r /pstorage/pcs1-mds",
+		Example: "  pstorage mds-dump /var/lib/pstorage/pcs1/mds\n  pstorage -c pcs1 mds-recover -r /var/lib/pstorage/pcs1/mds",
 		Args:    cmdutil.Exactly(),
 		RunE:    env.RunE(o.run),
 	}
