@@ -10,6 +10,7 @@ import (
 	"os"
 	"path/filepath"
 	"regexp"
+	"slices"
 	"strings"
 	"syscall"
 	"testing"
@@ -329,45 +330,68 @@ func TestRunbookFullCluster(t *testing.T) {
 	b.use(100)
 }
 
-// runbookTests lists the tests that cover each section of the troubleshooting pages.
+// runbookTests lists the tests that cover each runbook and each section of the troubleshooting
+// pages, by heading.
 var runbookTests = map[string][]string{
-	"Check cluster health":                      {"TestRunbookLostDisk"},
-	"Clear a data loss":                         {"TestRunbookAllCopiesLost"},
-	"Server is down":                            {"TestRunbookLostDisk", "TestPrometheusSeesAClusterAndItsTroubles"},
-	"Slow or blocked requests":                  {"TestRunbookFullCluster", "TestADiskThatIsMuchSlowerThanItsEqualsIsNamedUntilItKeepsUp"},
-	"Clients cannot reach a chunk server":       {"TestAServerThatAnswersNoClientIsTakenBackMoreAndMoreSeldom"},
-	"Requests fail":                             {"TestRunbookFullCluster"},
-	"Disk errors":                               {"TestADyingDiskIsShownUntilItIsReplaced"},
-	"Low space":                                 {"TestRunbookFullDisk", "TestDisksFillInTurn", "TestRunbookFullCluster"},
-	"Read cache is down":                        {"TestAnSSDThatFailsCostsTheCacheAndNothingElse"},
-	"Resource failed over or is not served":     {"TestABrokenResourceRecoversByItself", "TestCleanupClearsABrokenResource"},
-	"Backup failed or is late":                  {"TestAScheduledBackupSurvivesLeaderChanges", "TestMissedRunsCollapseIntoOneAndAreLate"},
-	"Mirror is not replicating":                 {"TestFailoverAndFailbackByCommands", "TestAMirrorLagsAfterTwoIntervalsAndAMargin"},
-	"Disk key warnings":                         {"TestHostsWithOtherDiskKeysAreReported"},
-	"Clock skew":                                {"TestStoppedLeaderStopsNoWriter"},
-	"Expired certificate authority":             {"TestAnExpiredAuthorityIsNamedAsTheCause", "TestTheAuthorityChangesWithoutAStop"},
-	"Daemon or command is refused":              {"TestADiskThatIsNotMountedIsAskedFor"},
-	"Restart after a power outage":              {"TestRunbookColdStartInAnyOrder", "TestKilledClusterHasEveryAcknowledgedWrite"},
-	"Recover from a network partition":          {"TestRunbookSplitNetwork"},
-	"Recover from loss of quorum":               {"TestOneMetadataServerGoesOnWhenTwoAreLost"},
-	"Accept the result of mds-recover":          {"TestRunbookRestoredMetadataServer"},
-	"Back up and restore the metadata":          {"TestRunbookForgetfulMajority", "TestRunbookForgetfulMajorityAlone", "TestRunbookRestoredMetadataServer"},
-	"Recover a damaged metadata server":         {"TestADamagedSnapshotIsSkippedOnlyIfTheLogHasItsEntries"},
-	"Recover lost chunks":                       {"TestRunbookAllCopiesLost"},
-	"Recover from data corruption":              {"TestRunbookLastCopyDamaged", "TestNothingIsGivenUpWhileServersAreAway"},
-	"Check and repair a chunk server offline":   {"TestStoppedServerIsCheckedRepairedAndHealed"},
-	"Recover from a journal failure":            {"TestALostJournalIsRefusedAndItsReplicasAreRebuilt", "TestAServerThatReplaysItsJournalIsShown"},
-	"Recover a cloned or restored chunk server": {"TestACopyOfAChunkServerIsRefused", "TestARestoredChunkServerServesNothingOld"},
+	"Check cluster health":                       {"TestRunbookLostDisk"},
+	"Clear a data loss":                          {"TestRunbookAllCopiesLost"},
+	"Server is down":                             {"TestRunbookLostDisk", "TestPrometheusSeesAClusterAndItsTroubles"},
+	"Slow or blocked requests":                   {"TestRunbookFullCluster", "TestADiskThatIsMuchSlowerThanItsEqualsIsNamedUntilItKeepsUp"},
+	"Bring back a server or host":                {"TestRunbookLostDisk", "TestPrometheusSeesAClusterAndItsTroubles"},
+	"Clients cannot reach a chunk server":        {"TestAServerThatAnswersNoClientIsTakenBackMoreAndMoreSeldom"},
+	"Replace a failed disk":                      {"TestRunbookLostDisk", "TestADyingDiskIsShownUntilItIsReplaced"},
+	"Free or add space":                          {"TestRunbookFullDisk", "TestDisksFillInTurn", "TestRunbookFullCluster"},
+	"Add a chunk server that the metadata lacks": {"TestAnUnknownChunkServerIsReportedAndPreventsTheAcceptance"},
+	"Requests fail":                              {"TestRunbookFullCluster"},
+	"Disk errors":                                {"TestADyingDiskIsShownUntilItIsReplaced"},
+	"Low space":                                  {"TestRunbookFullDisk", "TestDisksFillInTurn", "TestRunbookFullCluster"},
+	"Read cache is down":                         {"TestAnSSDThatFailsCostsTheCacheAndNothingElse"},
+	"Resource failed over or is not served":      {"TestABrokenResourceRecoversByItself", "TestCleanupClearsABrokenResource"},
+	"Backup failed or is late":                   {"TestAScheduledBackupSurvivesLeaderChanges", "TestMissedRunsCollapseIntoOneAndAreLate"},
+	"Mirror is not replicating":                  {"TestFailoverAndFailbackByCommands", "TestAMirrorLagsAfterTwoIntervalsAndAMargin"},
+	"Disk key warnings":                          {"TestHostsWithOtherDiskKeysAreReported"},
+	"Clock skew":                                 {"TestStoppedLeaderStopsNoWriter"},
+	"Expired certificate authority":              {"TestAnExpiredAuthorityIsNamedAsTheCause", "TestTheAuthorityChangesWithoutAStop"},
+	"Daemon or command is refused":               {"TestADiskThatIsNotMountedIsAskedFor"},
+	"Restart after a power outage":               {"TestRunbookColdStartInAnyOrder", "TestKilledClusterHasEveryAcknowledgedWrite"},
+	"Recover from a network partition":           {"TestRunbookSplitNetwork"},
+	"Recover from loss of quorum":                {"TestOneMetadataServerGoesOnWhenTwoAreLost"},
+	"Accept the result of mds-recover":           {"TestRunbookRestoredMetadataServer"},
+	"Back up and restore the metadata":           {"TestRunbookForgetfulMajority", "TestRunbookForgetfulMajorityAlone", "TestRunbookRestoredMetadataServer"},
+	"Recover a damaged metadata server":          {"TestADamagedSnapshotIsSkippedOnlyIfTheLogHasItsEntries"},
+	"Recover lost chunks":                        {"TestRunbookAllCopiesLost"},
+	"Recover from data corruption":               {"TestRunbookLastCopyDamaged", "TestNothingIsGivenUpWhileServersAreAway"},
+	"Check and repair a chunk server offline":    {"TestStoppedServerIsCheckedRepairedAndHealed"},
+	"Recover from a journal failure":             {"TestALostJournalIsRefusedAndItsReplicasAreRebuilt", "TestAServerThatReplaysItsJournalIsShown"},
+	"Recover a cloned or restored chunk server":  {"TestACopyOfAChunkServerIsRefused", "TestARestoredChunkServerServesNothingOld"},
 }
 
 // A runbook that names a command or an option that does not exist is worse than none.
 func TestRunbookNamesWhatExists(t *testing.T) {
 	t.Parallel()
+	pages, err := filepath.Glob("../../docs/troubleshooting/*.md")
+	must(t, err)
 	var text []byte
-	for _, name := range []string{"problems.md", "recovery.md"} {
-		page, err := os.ReadFile("../../docs/troubleshooting/" + name)
+	var titles []string
+	for _, name := range pages {
+		page, err := os.ReadFile(name)
 		must(t, err)
 		text = append(text, page...)
+		headings := regexp.MustCompile(`(?m)^##? (.+)$`).FindAllStringSubmatch(string(page), -1)
+		switch filepath.Base(name) {
+		case "advisory.md": // describes a defect of earlier releases, not an emergency
+			continue
+		case "problems.md", "recovery.md": // the title of an index names no procedure
+			headings = headings[1:]
+		}
+		for _, heading := range headings {
+			titles = append(titles, heading[1])
+		}
+	}
+	for title := range runbookTests {
+		if !slices.Contains(titles, title) {
+			t.Errorf("%s: no page has this heading", title)
+		}
 	}
 	sources, err := filepath.Glob("*_test.go")
 	must(t, err)
@@ -384,9 +408,7 @@ func TestRunbookNamesWhatExists(t *testing.T) {
 		must(t, err)
 		tests.Write(source)
 	}
-	sections := strings.Split(string(text), "\n## ")[1:]
-	for _, section := range sections {
-		title, _, _ := strings.Cut(section, "\n")
+	for _, title := range titles {
 		named := runbookTests[title]
 		if len(named) == 0 {
 			t.Errorf("%s: no test does it", title)
@@ -397,13 +419,13 @@ func TestRunbookNamesWhatExists(t *testing.T) {
 			}
 		}
 	}
-	commands := regexp.MustCompile(`(?m)^ {4,}pstorage(?: -c \w+)? ([a-z-]+)([^#\n|]*)`).FindAllStringSubmatch(string(text), -1)
+	commands := regexp.MustCompile(`(?m)^ {4,}pstorage(?: -c \w+)? ((?:disk |host )?[a-z-]+)([^#\n|]*)`).FindAllStringSubmatch(string(text), -1)
 	if len(commands) < 10 {
 		t.Errorf("only %d commands were found", len(commands))
 	}
 	root := t.TempDir()
 	for _, c := range commands {
-		help := invoke(t, root, c[1], "--help")
+		help := invoke(t, root, append(strings.Fields(c[1]), "--help")...)
 		if help.code != 0 || !strings.Contains(help.out, "pstorage "+c[1]) {
 			t.Errorf("there is no command %s", c[1])
 		}
