@@ -36,6 +36,11 @@ func readPage(t *testing.T, path string) string {
 	return string(text)
 }
 
+const (
+	rulesPage = "docs/internals/rules.md"
+	ruleTests = "itest/lint/testdata/rule-tests.txt"
+)
+
 func TestArchitectureNamesWhatExists(t *testing.T) {
 	source, err := readModule()
 	if err != nil {
@@ -48,7 +53,7 @@ func TestArchitectureNamesWhatExists(t *testing.T) {
 		}
 	}
 	cases := readPage(t, filepath.Join(moduleDir, "blockstore/rules_test.go")) + readPage(t, filepath.Join(moduleDir, "meta/rules/rules.go"))
-	for _, path := range explaining(t) {
+	for _, path := range append(explaining(t), filepath.Join(moduleDir, ruleTests)) {
 		page, text := filepath.Base(path), readPage(t, path)
 		for _, found := range namedTest.FindAllStringSubmatch(text, -1) {
 			if !tests[found[1]] {
@@ -66,19 +71,67 @@ func TestArchitectureNamesWhatExists(t *testing.T) {
 	}
 }
 
+// testsOfRules returns the tests in the list ruleTests, by the heading of their rule.
+func testsOfRules(t *testing.T) map[string][]string {
+	tests, rule := map[string][]string{}, ""
+	for _, line := range strings.Split(readPage(t, filepath.Join(moduleDir, ruleTests)), "\n") {
+		name, dir, _ := strings.Cut(line, " ")
+		switch {
+		case line == "" || line[0] == '#':
+		case line[0] == '[':
+			rule = strings.Trim(line, "[]")
+		case name == "" || namedTest.FindString(name) != name:
+			t.Errorf("%s: %q is neither a rule nor a test", ruleTests, line)
+		default:
+			tests[rule] = append(tests[rule], name)
+			if _, err := os.Stat(filepath.Join(moduleDir, dir)); err != nil {
+				t.Errorf("%s: there is no %s", ruleTests, dir)
+			}
+		}
+	}
+	return tests
+}
+
 func TestEachRuleNamesItsCodeAndTests(t *testing.T) {
-	rules := strings.Split(readPage(t, filepath.Join(moduleDir, "docs/internals/rules.md")), "\n## ")[1:]
+	rules := strings.Split(readPage(t, filepath.Join(moduleDir, rulesPage)), "\n## ")[1:]
 	if len(rules) < 12 {
 		t.Errorf("only %d rules are found: each has a heading", len(rules))
 	}
+	tests := testsOfRules(t)
 	for _, rule := range rules {
 		name, text, _ := strings.Cut(rule, "\n")
-		if !namedTest.MatchString(text) {
-			t.Errorf("%s: no test is named", name)
+		if len(tests[name]) == 0 {
+			t.Errorf("%s: %s names no test", name, ruleTests)
 		}
+		delete(tests, name)
 		if !namedPath.MatchString(text) {
 			t.Errorf("%s: no code is named", name)
 		}
+	}
+	for name := range tests {
+		t.Errorf("%s: %s has no rule %q", ruleTests, rulesPage, name)
+	}
+}
+
+// declaredRule matches the name of a rule that the simulator or a model can disable.
+var declaredRule = regexp.MustCompile(`(?m)(?:define\(|^\t\w+: +\{)"([A-Z]\w+)"`)
+
+func TestEachRuleOfTheCodeIsDocumented(t *testing.T) {
+	files, err := filepath.Glob(filepath.Join(moduleDir, "itest/model/*/*.go"))
+	if err != nil {
+		t.Fatal(err)
+	}
+	words := regexp.MustCompile(`\w+`).FindAllString(readPage(t, filepath.Join(moduleDir, rulesPage)), -1)
+	declared := 0
+	for _, file := range append(files, filepath.Join(moduleDir, "meta/rules/rules.go")) {
+		for _, found := range declaredRule.FindAllStringSubmatch(readPage(t, file), -1) {
+			if declared++; !slices.Contains(words, found[1]) {
+				t.Errorf("%s lacks %s, which %s declares", rulesPage, found[1], file)
+			}
+		}
+	}
+	if declared < 200 {
+		t.Errorf("only %d declarations of rules are found", declared)
 	}
 }
 
