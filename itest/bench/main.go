@@ -1,37 +1,3 @@
-// Command bench compares the speed of pstorage with that of other servers. It measures all of them
-// in turns within one run, and reports medians over several rounds, with the processor time and
-// memory that the servers used.
-//
-//	go run ./itest/bench [-time 3s] [-rounds 3] [-only REGEX] [-suite front,fio,copy,cluster,iscsi,protection,disk]
-//		[-binary bin/pstorage] [-baseline PATH] [-size 2G] [-long 45s] [-password] [-image FILE]
-//
-// Suites:
-//
-//	front    one replica over NBD against nbdkit and qemu-nbd on files, all in the page cache: over TCP, and over a unix socket
-//	fio      the same through fio, whose own cost limits it
-//	copy     the same through nbdcopy, both ways
-//	cluster  three replicas on three chunk servers, each a process of its own; memory idle and under load
-//	iscsi    one replica over iSCSI, through libiscsi, against Debian's tgt on a file; and how a slow volume scales with depth
-//	protection  one replica over plain, authenticated and encrypted connections
-//	disk     three replicas over vhost-user-blk, NBD and iSCSI, against a baseline, Ceph RBD and a raw file
-//
-// and, only on request, as they take some minutes:
-//
-//	ceph     writes that are flushed one by one, and what snapshots cost writers, against Ceph RBD
-//	packs    a 4+2 volume against three replicas, on seven chunk servers: speed, space and memory
-//	cephpacks  Ceph RBD on a 4+2 pool against three replicas, on seven OSDs
-//	mount    a file of a mount through fio, against the same volume over NBD and a mount of GlusterFS
-//	slowdisk   the main cases of disk on three rotating disks, and a light reader beside a heavy writer
-//	slowdisk1  the same with one rotating disk of three
-//	delay      the main cases of disk with a network delay between the front end and the chunk servers
-//
-// # DESIGN
-//
-// A contender is a set of processes that serve a volume. In each round, each benchmark runs on
-// every contender in turn, so that other load on the machine affects all alike. Figures are medians
-// over the rounds. The processor time is that of the contender's processes, from /proc. If the
-// ratio of the first two contenders is close to the expected one, they are measured four times as
-// often.
 package main
 
 import (

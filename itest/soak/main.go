@@ -1,18 +1,3 @@
-// Soak runs file systems and databases on a cluster that resembles production, while it operates on
-// their volumes and breaks hosts and disks. It needs root.
-//
-//	go run ./itest/soak -duration 1h
-//	go run ./itest/soak -permanent
-//	go run ./itest/soak -hosts 7 -encoding 4+2
-//	go run ./itest/soak -guests postgres -steps rotate:50,reboot:4
-//
-// # DESIGN
-//
-// Invariant: every transaction that a guest has reported as committed is in its volume, and in
-// every later snapshot, clone and backup. Only a rollback takes transactions back.
-//
-// One goroutine runs the steps (operations.go, faults.go), while the guests write without pause.
-// The test runs in mount and PID namespaces of its own, and leaves no mount or process behind.
 package main
 
 import (

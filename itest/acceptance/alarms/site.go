@@ -1,14 +1,3 @@
-// Package alarms tries whether a cluster tells its administrator what is wrong: it does one fault
-// after the other to real processes on hosts of their own, and looks at stat, top and get-event.
-//
-// # DESIGN
-//
-// The hosts are network namespaces with names of their own. h1 to h3 have a metadata server and a
-// chunk server each, h4 has a chunk server on a small disk, and front has the front end. The host
-// late joins for the fault of its certificate.
-//
-// Goroutines: those of the processes (package cluster), and the writers of a fault, which end with
-// it.
 package alarms
 
 import (

@@ -1,4 +1,3 @@
-// Package backup tests backups against a real S3 server, and imports from a real Ceph cluster.
 package backup
 
 import (

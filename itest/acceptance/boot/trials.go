@@ -1,5 +1,3 @@
-// Package boot boots guests from each front end, with the QEMU, libvirt and firmware of several
-// releases of Debian. They run natively, in a root directory of their release.
 package boot
 
 import (

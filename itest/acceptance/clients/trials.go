@@ -1,4 +1,3 @@
-// Package clients tests libiscsi and the kernel's iSCSI and NBD clients, also through failovers.
 package clients
 
 import (

@@ -1,11 +1,3 @@
-// Package console has the trials of the web console: a newcomer's first minutes, pictures of the
-// states that matter, and the limits with 10,000 volumes.
-//
-// # DESIGN
-//
-// Each trial starts a real cluster, and uses the console as a person does, in Chromium. Whenever it
-// takes pictures it also checks what a program can: no page is wider than the screen, every control
-// has a name for screen readers, and no script has failed.
 package console
 
 import (

@@ -1,4 +1,3 @@
-// Package csi tests the CSI driver without Kubernetes.
 package csi
 
 import (

@@ -1,5 +1,3 @@
-// Package data verifies data through crashes, faults and power cuts, and measures recovery, free
-// space and the read cache.
 package data
 
 import (

@@ -1,4 +1,3 @@
-// Package disks tests hot-plugged disks, encryption and hwflush-check in a guest.
 package disks
 
 import (

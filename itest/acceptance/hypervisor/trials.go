@@ -1,4 +1,3 @@
-// Package hypervisor tests a host that both stores volumes and uses them through its page cache.
 package hypervisor
 
 import (

@@ -1,13 +1,3 @@
-// Package kubernetes runs the Helm chart of the CSI driver in a real Kubernetes cluster.
-//
-// # DESIGN
-//
-// Invariant: everything runs in network namespaces without a route to the outside, and Close ends
-// it. The first host runs the control plane and the pstorage servers. Each node runs containerd and
-// a kubelet in further namespaces (node.sh), or in a guest. Only the controller's pods use the pod
-// network, which leads to the first host.
-//
-// Only one goroutine at a time may use a site.
 package kubernetes
 
 import (

@@ -1,4 +1,3 @@
-// Package migration tests live migration and fencing with QEMU and libvirt.
 package migration
 
 import (

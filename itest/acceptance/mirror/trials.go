@@ -1,4 +1,3 @@
-// Package mirror tests replication between two sites, with faults.
 package mirror
 
 import (

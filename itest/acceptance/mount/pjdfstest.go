@@ -15,7 +15,7 @@ import (
 )
 
 // leftOut matches the scripts of pjdfstest that are about what a mount does not have.
-// docs/internals/acceptance.md has the reasons.
+// The package comment lists those features.
 var leftOut = regexp.MustCompile(`^(link|mkfifo|mknod|chflags|granular)/|^open/(17|24)|^rename/(23|24)`)
 
 // checksLeftOut has the checks of other scripts that need hard links or special files: the numbers

@@ -1,4 +1,3 @@
-// Package mount tests the FUSE mount with file system test suites and under memory pressure.
 package mount
 
 import (

@@ -1,14 +1,3 @@
-// Package packages tries the deb and the rpm as administrators use them: on three hosts with a
-// fresh Debian and a real systemd, while a LUN and a volume are in use.
-//
-// # DESIGN
-//
-// Invariant: packages are installed only in roots that the trial has made, never on this machine.
-//
-// Each host is a container (systemd-nspawn) in a network namespace of the harness. The initiator is
-// in a fourth namespace, and fio reaches the second host by a unix socket in its root.
-//
-// Goroutines: one for each host while all of them do something at once, and those of the load.
 package packages
 
 import (

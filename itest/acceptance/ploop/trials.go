@@ -1,4 +1,3 @@
-// Package ploop tests ploop disks with a real kernel, NFS and libvirt.
 package ploop
 
 import (

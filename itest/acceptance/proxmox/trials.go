@@ -1,4 +1,3 @@
-// Package proxmox tests the Proxmox VE plugin.
 package proxmox
 
 import (

@@ -1,18 +1,3 @@
-// Package stress exposes a target to the worst networks and initiators: login storms, unfinished
-// logins, connections dropped in the middle of transfers, aborts and resets under load, slow
-// readers, and garbage. Meanwhile it verifies data. Afterwards the process must use no more
-// resources than before.
-//
-// # DESIGN
-//
-// Invariants of the verified data (region): a sector holds the last acknowledged write, or a later
-// one that was aborted, cut off or not answered. A write has ended when its answer has arrived,
-// when the target has answered a task management function that aborts it, or when its session was
-// reinstated. The target promises that the write changes nothing after that. Once a sector was
-// read, it must not change without a write.
-//
-// Goroutines: one for each initiator. It owns its session, its region and its random numbers. They
-// share only counters (Counts, atomic).
 package stress
 
 import (

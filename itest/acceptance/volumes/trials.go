@@ -1,4 +1,3 @@
-// Package volumes tests snapshots, clones, I/O limits and the REST API at scale.
 package volumes
 
 import (
