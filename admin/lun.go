@@ -118,7 +118,7 @@ func (c *Client) DeleteLUN(ctx context.Context, p *DeleteLUNPlan) (views.Target,
 func lunsText(luns ...views.LUN) string {
 	var texts []string
 	for _, l := range luns {
-		texts = append(texts, fmt.Sprintf("LUN %d (%s, %s used)", l.Number, size.Format(l.Size), size.Format(l.Used)))
+		texts = append(texts, fmt.Sprintf("LUN %d (%s, %s used)", l.Number, size.Format(l.Size), size.Format(l.TotalUsed())))
 	}
 	return strings.Join(texts, ", ")
 }

@@ -198,7 +198,7 @@ func (p *RemoveVolumePlan) Summary() string {
 	if len(p.Attached) > 0 {
 		more += ", attached to " + p.AttachedHosts()
 	}
-	return fmt.Sprintf("%s (%s, %s allocated%s)", v.Name, size.Format(v.Size), size.Format(v.Allocated), more)
+	return fmt.Sprintf("%s (%s, %s allocated%s)", v.Name, size.Format(v.Size), size.Format(v.Used()), more)
 }
 
 // AttachedHosts names the hosts to which the volume is attached.

@@ -17,6 +17,7 @@ type Volume struct {
 	UUID          string         `json:"uuid" doc:"Stays the same after a rename or a rollback."`
 	Size          uint64         `json:"size"`
 	Allocated     uint64         `json:"allocated" doc:"The size of the chunks that were written to, before replication."`
+	Earlier       uint64         `json:"allocated_earlier,omitempty" doc:"The size of the chunks from before rollbacks, which allocated does not include."`
 	Status        string         `json:"status" doc:"healthy, doubtful, degraded, blocked, offline, damaged, importing or unknown."`
 	LostBlocks    uint64         `json:"lost_blocks,omitempty" doc:"The 4 KiB blocks that are lost in the volume or its snapshots."`
 	Labels        views.Labels   `json:"labels,omitempty"`
@@ -44,7 +45,7 @@ type LastBackup struct {
 
 func (c *caller) newVolume(v views.Volume) Volume {
 	out := Volume{Name: v.Name, UUID: v.UUID, Size: v.Size, Allocated: v.Allocated, Status: v.Status, Labels: v.Labels, HolderHost: v.User(),
-		Packing: v.Packing, LostBlocks: v.Lost,
+		Packing: v.Packing, LostBlocks: v.Lost, Earlier: v.Earlier,
 		SnapshotCount: v.SnapshotCount, Flattening: v.Flattening, Created: v.CreatedAt, Attributes: newAttributes(v.View)}
 	if c.scope.holds(v.CloneOf) {
 		out.CloneOf = v.CloneOf

@@ -81,6 +81,7 @@ type LUN struct {
 	Number    uint32 `json:"lun"`
 	Size      uint64 `json:"size"`
 	Used      uint64 `json:"used"`
+	Earlier   uint64 `json:"used_earlier,omitempty"` // bytes from before rollbacks, which Used does not include
 	Online    bool   `json:"online"`
 	BlockSize uint32 `json:"block_size"`
 	ReadOnly  bool   `json:"read_only"`
@@ -92,6 +93,9 @@ type LUN struct {
 	// Groups are the host groups that see it, as NAME or NAME:ro; nil: all initiators do.
 	Groups *[]string `json:"groups,omitempty"`
 }
+
+// TotalUsed returns the bytes in the chunks of the LUN and its snapshots, up to its size.
+func (l LUN) TotalUsed() uint64 { return min(l.Used+l.Earlier, l.Size) }
 
 // IsOpen reports whether the LUN is not limited to host groups.
 func (l LUN) IsOpen() bool { return l.Groups == nil }
@@ -172,7 +176,7 @@ func NewTarget(t *targetpb.Target, host string) Target {
 	}
 	online := t.GetStatus() == targetpb.Target_RUNNING
 	for _, l := range t.GetLuns() {
-		v.LUNs = append(v.LUNs, LUN{l.GetNumber(), l.GetSize(), l.GetUsed(), online && !l.GetOffline(), l.GetBlockSize(),
+		v.LUNs = append(v.LUNs, LUN{l.GetNumber(), l.GetSize(), l.GetUsed(), l.GetUsedEarlier(), online && !l.GetOffline(), l.GetBlockSize(),
 			l.GetReadOnly(), strings.TrimPrefix(l.GetPath(), "/"), l.GetCloneOf(), strings.TrimPrefix(l.GetDisk(), "/"), l.GetKept(),
 			l.GetOffline(), GroupsOf(l.GetMask())})
 	}

@@ -35,8 +35,9 @@ type Volume struct {
 	Revision      uint64      `json:"-"`              // for admin.Condition
 	Labels        Labels      `json:"labels,omitempty"`
 	Size          uint64      `json:"size"`
-	Allocated     uint64      `json:"allocated"`        // bytes in the chunks that were written to, before replication
-	Status        string      `json:"status,omitempty"` // as State returns it; absent for directories and links
+	Allocated     uint64      `json:"allocated"`                   // bytes in the chunks that were written to, before replication
+	Earlier       uint64      `json:"allocated_earlier,omitempty"` // likewise, of the states before rollbacks, which it and its snapshots read
+	Status        string      `json:"status,omitempty"`            // as State returns it; absent for directories and links
 	attr.View                 // effective attributes
 	Chunks        uint64      `json:"chunks"`
 	Degraded      uint64      `json:"degraded_chunks"`
@@ -79,6 +80,7 @@ func NewVolume(f *metapb.FileInfo) Volume {
 		Flattening: f.GetFlattening(), Link: f.GetLink(), Revision: f.GetRevision(), Packing: newVolumePacking(f),
 		Dates: newDates(f.GetVerifiedUnix(), f.GetNeverVerified()), CreatedAt: Time(f.GetCreatedUnix()),
 		Allocated: min(f.GetChunks()*f.GetEffective().GetChunkSize(), f.GetSize()),
+		Earlier:   f.GetEarlierChunks() * f.GetEffective().GetChunkSize(),
 	}
 	if o := f.GetParent(); o != nil {
 		if view.Parent = strings.TrimPrefix(o.GetPath(), "/"); o.GetName() != "" { // the snapshot behind a clone of a volume has none
@@ -106,6 +108,13 @@ func NewVolume(f *metapb.FileInfo) Volume {
 	}
 	return view
 }
+
+// Used returns the bytes in the chunks of the volume and its snapshots, up to its size. Unlike
+// Allocated, it does not start from zero after a rollback.
+func (v Volume) Used() uint64 { return min(v.Allocated+v.Earlier, v.Size) }
+
+// UsedChunks counts the chunks of the volume and its snapshots.
+func (v Volume) UsedChunks() uint64 { return v.Chunks + v.Earlier/max(v.ChunkSize, 1) }
 
 // Schedule says how many automatic snapshots are kept.
 type Schedule struct {

@@ -73,7 +73,7 @@ func TargetText(w io.Writer, t views.Target) error {
 	line("Initiators", strings.Join(t.Initiators, ", "))
 	line("Comment", t.Comment)
 	for _, l := range t.LUNs {
-		fmt.Fprintf(&text, " LUN: %3d, Size: %8s, Used: %6s, Online: %s%s\n", l.Number, inMebi(l.Size), inMebi(l.Used), yesNo(l.Online, "Yes", "No"),
+		fmt.Fprintf(&text, " LUN: %3d, Size: %8s, Used: %6s, Online: %s%s\n", l.Number, inMebi(l.Size), inMebi(l.TotalUsed()), yesNo(l.Online, "Yes", "No"),
 			lunOrigin(l)+lunAccess(l))
 	}
 	_, err := io.WriteString(w, text.String())

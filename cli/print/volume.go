@@ -44,7 +44,7 @@ func VolumeTable(w io.Writer, volumes []views.Volume) error {
 		if v.Link != "" {
 			row[0], row[4] = v.Name+" -> "+v.Link, ""
 		} else if !v.Directory {
-			row = []string{v.Name, size.Format(v.Size), size.Format(v.Allocated), strconv.FormatUint(v.Chunks, 10), v.Replicas, v.State(), v.User()}
+			row = []string{v.Name, size.Format(v.Size), size.Format(v.Used()), strconv.FormatUint(v.UsedChunks(), 10), v.Replicas, v.State(), v.User()}
 		}
 		if clones {
 			row = append(row, v.CloneOf)

@@ -552,9 +552,10 @@ type FileInfo struct {
 	Packing       *packpb.Status      `protobuf:"bytes,601,opt,name=packing,proto3" json:"packing,omitempty"`                         // absent: it has no packs, and is not to get any
 	Truncations   uint64              `protobuf:"varint,791,opt,name=truncations,proto3" json:"truncations,omitempty"`                // how often its holders have made it shorter; 0 below level 14
 	CacheState    FileInfo_CacheState `protobuf:"varint,700,opt,name=cache_state,json=cacheState,proto3,enum=pstorage.meta.v1.FileInfo_CacheState" json:"cache_state,omitempty"`
-	Promise       uint64              `protobuf:"varint,845,opt,name=promise,proto3" json:"promise,omitempty"`                      // the last committed Held.promise
-	TakenOver     bool                `protobuf:"varint,880,opt,name=taken_over,json=takenOver,proto3" json:"taken_over,omitempty"` // its mirror was last promoted by force
-	Rollbacks     uint64              `protobuf:"varint,871,opt,name=rollbacks,proto3" json:"rollbacks,omitempty"`                  // of a directory: how often its files were rolled back while it had a ploop disk
+	Promise       uint64              `protobuf:"varint,845,opt,name=promise,proto3" json:"promise,omitempty"`                                  // the last committed Held.promise
+	TakenOver     bool                `protobuf:"varint,880,opt,name=taken_over,json=takenOver,proto3" json:"taken_over,omitempty"`             // its mirror was last promoted by force
+	Rollbacks     uint64              `protobuf:"varint,871,opt,name=rollbacks,proto3" json:"rollbacks,omitempty"`                              // of a directory: how often its files were rolled back while it had a ploop disk
+	EarlierChunks uint64              `protobuf:"varint,890,opt,name=earlier_chunks,json=earlierChunks,proto3" json:"earlier_chunks,omitempty"` // of the states that the volume had before rollbacks; not part of chunks
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -928,6 +929,13 @@ func (x *FileInfo) GetTakenOver() bool {
 func (x *FileInfo) GetRollbacks() uint64 {
 	if x != nil {
 		return x.Rollbacks
+	}
+	return 0
+}
+
+func (x *FileInfo) GetEarlierChunks() uint64 {
+	if x != nil {
+		return x.EarlierChunks
 	}
 	return 0
 }
@@ -14782,7 +14790,7 @@ const file_meta_metapb_meta_proto_rawDesc = "" +
 	"\bencoding\x18\xd9\x04 \x01(\tR\bencoding\x12!\n" +
 	"\vcompression\x18\xda\x04 \x01(\tR\vcompression\x12 \n" +
 	"\vwrite_cache\x18\xbc\x05 \x01(\rR\n" +
-	"writeCache\"\xe7\x0e\n" +
+	"writeCache\"\x8f\x0f\n" +
 	"\bFileInfo\x12\x12\n" +
 	"\x04path\x18\x01 \x01(\tR\x04path\x12\x0e\n" +
 	"\x02id\x18\x02 \x01(\x04R\x02id\x12\x1c\n" +
@@ -14843,7 +14851,8 @@ const file_meta_metapb_meta_proto_rawDesc = "" +
 	"\apromise\x18\xcd\x06 \x01(\x04R\apromise\x12\x1e\n" +
 	"\n" +
 	"taken_over\x18\xf0\x06 \x01(\bR\ttakenOver\x12\x1d\n" +
-	"\trollbacks\x18\xe7\x06 \x01(\x04R\trollbacks\x1a9\n" +
+	"\trollbacks\x18\xe7\x06 \x01(\x04R\trollbacks\x12&\n" +
+	"\x0eearlier_chunks\x18\xfa\x06 \x01(\x04R\rearlierChunks\x1a9\n" +
 	"\vLabelsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"E\n" +

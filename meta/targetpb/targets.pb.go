@@ -88,17 +88,18 @@ type Lun struct {
 	Path          string                 `protobuf:"bytes,2,opt,name=path,proto3" json:"path,omitempty"`                             // the volume's, in the namespace
 	BlockSize     uint32                 `protobuf:"varint,3,opt,name=block_size,json=blockSize,proto3" json:"block_size,omitempty"` // 512 or 4096
 	ReadOnly      bool                   `protobuf:"varint,4,opt,name=read_only,json=readOnly,proto3" json:"read_only,omitempty"`
-	Size          uint64                 `protobuf:"varint,5,opt,name=size,proto3" json:"size,omitempty"`                              // bytes; in answers only
-	Used          uint64                 `protobuf:"varint,6,opt,name=used,proto3" json:"used,omitempty"`                              // bytes of chunks allocated; in answers only
-	File          uint64                 `protobuf:"varint,7,opt,name=file,proto3" json:"file,omitempty"`                              // the volume's file; in answers only
-	CloneOf       string                 `protobuf:"bytes,8,opt,name=clone_of,json=cloneOf,proto3" json:"clone_of,omitempty"`          // VOLUME@SNAPSHOT of another volume, from which it reads blocks that it does not have; in answers only
-	Disk          string                 `protobuf:"bytes,20,opt,name=disk,proto3" json:"disk,omitempty"`                              // the ploop disk that it shows in place of its own data: path, or PATH@UUID; in answers only
-	Kept          bool                   `protobuf:"varint,21,opt,name=kept,proto3" json:"kept,omitempty"`                             // the volume existed before the LUN and is not deleted with it; in answers only
-	Mask          *LunMask               `protobuf:"bytes,40,opt,name=mask,proto3" json:"mask,omitempty"`                              // absent: all initiators of the target see the LUN
-	Offline       bool                   `protobuf:"varint,41,opt,name=offline,proto3" json:"offline,omitempty"`                       // no initiator sees it
-	Unblocked     []string               `protobuf:"bytes,42,rep,name=unblocked,proto3" json:"unblocked,omitempty"`                    // initiators that have removed the disk which had this number before the file
-	Serial        []byte                 `protobuf:"bytes,43,opt,name=serial,proto3" json:"serial,omitempty"`                          // of the volume; in answers only
-	TakenOver     bool                   `protobuf:"varint,880,opt,name=taken_over,json=takenOver,proto3" json:"taken_over,omitempty"` // the volume's mirror was last promoted by force; in answers only
+	Size          uint64                 `protobuf:"varint,5,opt,name=size,proto3" json:"size,omitempty"`                                    // bytes; in answers only
+	Used          uint64                 `protobuf:"varint,6,opt,name=used,proto3" json:"used,omitempty"`                                    // bytes of chunks allocated; in answers only
+	File          uint64                 `protobuf:"varint,7,opt,name=file,proto3" json:"file,omitempty"`                                    // the volume's file; in answers only
+	CloneOf       string                 `protobuf:"bytes,8,opt,name=clone_of,json=cloneOf,proto3" json:"clone_of,omitempty"`                // VOLUME@SNAPSHOT of another volume, from which it reads blocks that it does not have; in answers only
+	Disk          string                 `protobuf:"bytes,20,opt,name=disk,proto3" json:"disk,omitempty"`                                    // the ploop disk that it shows in place of its own data: path, or PATH@UUID; in answers only
+	Kept          bool                   `protobuf:"varint,21,opt,name=kept,proto3" json:"kept,omitempty"`                                   // the volume existed before the LUN and is not deleted with it; in answers only
+	Mask          *LunMask               `protobuf:"bytes,40,opt,name=mask,proto3" json:"mask,omitempty"`                                    // absent: all initiators of the target see the LUN
+	Offline       bool                   `protobuf:"varint,41,opt,name=offline,proto3" json:"offline,omitempty"`                             // no initiator sees it
+	Unblocked     []string               `protobuf:"bytes,42,rep,name=unblocked,proto3" json:"unblocked,omitempty"`                          // initiators that have removed the disk which had this number before the file
+	Serial        []byte                 `protobuf:"bytes,43,opt,name=serial,proto3" json:"serial,omitempty"`                                // of the volume; in answers only
+	TakenOver     bool                   `protobuf:"varint,880,opt,name=taken_over,json=takenOver,proto3" json:"taken_over,omitempty"`       // the volume's mirror was last promoted by force; in answers only
+	UsedEarlier   uint64                 `protobuf:"varint,890,opt,name=used_earlier,json=usedEarlier,proto3" json:"used_earlier,omitempty"` // bytes of the chunks of the states that the volume had before rollbacks; in answers only
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -236,6 +237,13 @@ func (x *Lun) GetTakenOver() bool {
 		return x.TakenOver
 	}
 	return false
+}
+
+func (x *Lun) GetUsedEarlier() uint64 {
+	if x != nil {
+		return x.UsedEarlier
+	}
+	return 0
 }
 
 type LunMask struct {
@@ -3486,7 +3494,7 @@ var File_meta_targetpb_targets_proto protoreflect.FileDescriptor
 
 const file_meta_targetpb_targets_proto_rawDesc = "" +
 	"\n" +
-	"\x1bmeta/targetpb/targets.proto\x12\x13pstorage.targets.v1\x1a\x16meta/metapb/meta.proto\"\x8e\x03\n" +
+	"\x1bmeta/targetpb/targets.proto\x12\x13pstorage.targets.v1\x1a\x16meta/metapb/meta.proto\"\xb2\x03\n" +
 	"\x03Lun\x12\x16\n" +
 	"\x06number\x18\x01 \x01(\rR\x06number\x12\x12\n" +
 	"\x04path\x18\x02 \x01(\tR\x04path\x12\x1d\n" +
@@ -3504,7 +3512,8 @@ const file_meta_targetpb_targets_proto_rawDesc = "" +
 	"\tunblocked\x18* \x03(\tR\tunblocked\x12\x16\n" +
 	"\x06serial\x18+ \x01(\fR\x06serial\x12\x1e\n" +
 	"\n" +
-	"taken_over\x18\xf0\x06 \x01(\bR\ttakenOver\"C\n" +
+	"taken_over\x18\xf0\x06 \x01(\bR\ttakenOver\x12\"\n" +
+	"\fused_earlier\x18\xfa\x06 \x01(\x04R\vusedEarlier\"C\n" +
 	"\aLunMask\x128\n" +
 	"\x06groups\x18\x01 \x03(\v2 .pstorage.targets.v1.GroupAccessR\x06groups\">\n" +
 	"\vGroupAccess\x12\x12\n" +

@@ -20,8 +20,8 @@ type Volume struct {
 	target string // its name where each volume is an iSCSI target; empty: it is none
 }
 
-// Taken returns the bytes of the chunks that were written, each counted once.
-func (v Volume) Taken() uint64 { return min(v.Chunks*v.ChunkSize, v.Size) }
+// Taken returns the bytes of the chunks of the volume and its snapshots, without replication.
+func (v Volume) Taken() uint64 { return min(v.UsedChunks()*v.ChunkSize, v.Size) }
 
 // Traffic returns the bytes per second that are read and written.
 func (v Volume) Traffic() uint64 { return v.IO.ReadBytes + v.IO.WriteBytes }
@@ -43,7 +43,7 @@ func (v Volume) MinReplicas() string { _, minimum, _ := strings.Cut(v.Replicas, 
 func (v Volume) Growth(c Clock) string {
 	age := c.Now.Sub(time.Unix(v.Created, 0))
 	switch {
-	case v.Chunks == 0:
+	case v.UsedChunks() == 0:
 		return "No data has been written to this volume."
 	case age < 24*time.Hour:
 		return "The volume was created " + english.LongDuration(age) + " ago."
