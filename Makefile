@@ -138,9 +138,10 @@ lint: .cache/staticcheck
 proto:
 	for f in $$(git ls-files '*.proto'); do protoc --go_out=. --go_opt=module=pstorage --go-grpc_out=. --go-grpc_opt=module=pstorage $$f || exit 1; done
 
-## docs       Regenerate docs/reference/commands.md from the help texts.
+## docs       Regenerate commands.md and conditions.md in docs/reference.
 docs:
 	$(GO) test ./cli -run TestTheCommandReferenceIsCurrent -update
+	$(GO) test ./internal/catalog -run TestTheReferencePageIsCurrent -update
 
 ## install    Install the binary, links, units, manual and default configuration (DESTDIR, PREFIX).
 install: build

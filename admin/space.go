@@ -12,6 +12,7 @@ import (
 	"pstorage/admin/size"
 	"pstorage/blockstore"
 	"pstorage/blockstore/block"
+	"pstorage/internal/catalog"
 	"pstorage/internal/stall"
 	"pstorage/meta/metapb"
 )
@@ -92,7 +93,7 @@ func (s spaceCheck) warnOfPausedFlattening(ctx context.Context, what string) boo
 	}
 	reply, _ := callMeta(unconditional(ctx), s.c, metapb.MetaClient.Status, &metapb.StatusRequest{})
 	for _, c := range reply.GetConditions() {
-		if c.Code == "work-paused" && strings.Contains(c.What, "flattening") {
+		if c.Code == catalog.WorkPaused.String() && strings.Contains(c.What, "flattening") {
 			s.reportPause(what, 0)
 			return true
 		}

@@ -12,6 +12,7 @@ import (
 	"github.com/google/uuid"
 	"google.golang.org/grpc/codes"
 
+	"pstorage/internal/catalog"
 	"pstorage/itest/harness/effort"
 	"pstorage/meta/client"
 	"pstorage/meta/fsm"
@@ -136,7 +137,7 @@ func TestAClientGetsCHAPSecretsOnlyWithApproval(t *testing.T) {
 		wantCode(t, "join", join(step.by, "guest"), codes.OK)
 		warned := false
 		err := c.running[0].View(func(v *fsm.View) error {
-			c.running[0].leader.Load().ha.Conditions(v, func(c health.Condition) { warned = warned || c.Code == "ha-node-unapproved" })
+			c.running[0].leader.Load().ha.Conditions(v, func(c health.Condition) { warned = warned || c.Code == catalog.HANodeUnapproved })
 			return nil
 		})
 		if err != nil || warned != step.warned {

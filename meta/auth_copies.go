@@ -14,6 +14,7 @@ import (
 	"google.golang.org/grpc/metadata"
 	grpcpeer "google.golang.org/grpc/peer"
 
+	"pstorage/internal/catalog"
 	"pstorage/meta/fsm"
 	"pstorage/meta/monitoring/health"
 	"pstorage/meta/trust"
@@ -111,9 +112,8 @@ func (c *copiedNodes) conditions(_ *fsm.View, add func(health.Condition)) {
 	defer c.mu.Unlock()
 	for _, b := range c.nodes {
 		if at := b.alive(); at != nil {
-			add(health.Condition{Code: "node-duplicate", Severity: health.Warning, Kind: health.Host, Object: b.machine,
-				What:   fmt.Sprintf("{shares|share} a certificate with a clone: %d hosts use it (%s)", len(at), strings.Join(at, ", ")),
-				Advice: "run auth-node --new on the clone, and restart its daemons"})
+			add(health.Condition{Code: catalog.NodeDuplicate, Kind: health.Host, Object: b.machine,
+				What: fmt.Sprintf("{shares|share} a certificate with a clone: %d hosts use it (%s)", len(at), strings.Join(at, ", "))})
 		}
 	}
 }

@@ -13,6 +13,7 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
+	"pstorage/internal/catalog"
 	"pstorage/internal/english"
 	"pstorage/internal/gate"
 	"pstorage/meta/fsm"
@@ -162,13 +163,13 @@ func (m *membership) authorityConditions(_ *fsm.View, add func(health.Condition)
 				when += fmt.Sprintf(" and %d more", more)
 			}
 		}
-		add(health.Condition{Code: "authority-change", Severity: health.Warning, What: step + " " + when})
+		add(health.Condition{Code: catalog.AuthorityChange, What: step + " " + when})
 		return
 	}
 	if c, err := x509.ParseCertificate(j.Certificate); err == nil && time.Until(c.NotAfter) < expiryNotice {
-		add(health.Condition{Code: "authority-expires", Severity: health.Warning,
+		add(health.Condition{Code: catalog.AuthorityExpires,
 			What: "the certificate authority expires on " + c.NotAfter.UTC().Format(time.DateOnly) +
-				", and so do all host certificates", Advice: "run rotate-ca"})
+				", and so do all host certificates"})
 	}
 }
 

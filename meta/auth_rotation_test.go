@@ -13,6 +13,7 @@ import (
 	"github.com/google/uuid"
 	"google.golang.org/grpc/codes"
 
+	"pstorage/internal/catalog"
 	"pstorage/itest/harness/effort"
 	"pstorage/meta/client"
 	"pstorage/meta/discovery"
@@ -169,7 +170,7 @@ func TestTheEndOfTheAuthorityIsToldInTime(t *testing.T) {
 		m := &membership{t: &term{Server: &Server{protection: p}}}
 		told := false
 		m.authorityConditions(nil, func(c health.Condition) {
-			told = c.Code == "authority-expires" && strings.Contains(c.Advice, "rotate-ca")
+			told = c.Code == catalog.AuthorityExpires && strings.Contains(c.WithDefaults().Advice, "rotate-ca")
 		})
 		if told != want {
 			t.Errorf("%v before its end: told %v", left, told)

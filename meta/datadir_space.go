@@ -8,6 +8,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"pstorage/internal/catalog"
 	"pstorage/internal/spare"
 	"pstorage/meta/fsm"
 	"pstorage/meta/internal/consensus"
@@ -87,9 +88,8 @@ func (m *membership) fullDisks(v *fsm.View, add func(health.Condition)) {
 	for _, member := range v.MetadataServers() {
 		id := fsm.MemberNumber(member.Id)
 		severity := spaceSeverity(m.diskOf(id))
-		c := health.Condition{Code: "metadata-disk-full", Severity: severity, Kind: health.MetadataServer, Object: strconv.FormatUint(id, 10), Step: uint8(severity),
-			What:   "{is|are} low on disk space. A metadata server stops when its disk is full",
-			Advice: "free some space on the file system of the server's directory (list-services), or move the server (disk add --metadata)"}
+		c := health.Condition{Code: catalog.MetadataDiskFull, Severity: severity, Kind: health.MetadataServer, Object: strconv.FormatUint(id, 10),
+			Step: uint8(severity), What: "{is|are} low on disk space. A metadata server stops when its disk is full"}
 		switch {
 		case severity == health.Healthy:
 			continue

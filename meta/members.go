@@ -18,6 +18,7 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
+	"pstorage/internal/catalog"
 	"pstorage/internal/retry"
 	"pstorage/meta/fsm"
 	"pstorage/meta/fsm/fsmpb"
@@ -168,9 +169,8 @@ func (m *membership) duplicates(_ *fsm.View, add func(health.Condition)) {
 	defer m.mu.Unlock()
 	for id, c := range m.copies {
 		if h := m.reports[id]; h != nil && h.at.After(c.first) && time.Since(c.last) <= upFor {
-			add(health.Condition{Code: "metadata-server-duplicate", Severity: health.Warning, Kind: health.MetadataServer, Object: strconv.FormatUint(id, 10),
-				What: fmt.Sprintf("{is|are} running at %s, and a duplicate is running at %s", h.from, c.address), Advice: "stop the duplicate, and " +
-					"delete its directory"})
+			add(health.Condition{Code: catalog.MetadataServerDuplicate, Kind: health.MetadataServer, Object: strconv.FormatUint(id, 10),
+				What: fmt.Sprintf("{is|are} running at %s, and a duplicate is running at %s", h.from, c.address)})
 		}
 	}
 }

@@ -6,6 +6,7 @@ import (
 	"strconv"
 	"time"
 
+	"pstorage/internal/catalog"
 	"pstorage/meta/fsm"
 	"pstorage/meta/monitoring/health"
 )
@@ -59,10 +60,9 @@ func (m *membership) lagging(_ *fsm.View, add func(health.Condition)) {
 		if time.Since(h.at) > upFor || length < lagTime || h.load.GetUptimeSeconds() < uint64(catchUpTimeout.Seconds()) {
 			continue
 		}
-		c := health.Condition{Code: "metadata-server-lagging", Severity: health.Degraded, Kind: health.MetadataServer,
+		c := health.Condition{Code: catalog.MetadataServerLagging, Kind: health.MetadataServer,
 			Object: strconv.FormatUint(id, 10), Since: h.at.Add(-length),
-			What:   fmt.Sprintf("{is|are} %d log entries behind the leader, which puts the quorum at risk", h.behind),
-			Advice: "check the server's disk (%CTIME), load and network"}
+			What: fmt.Sprintf("{is|are} %d log entries behind the leader, which puts the quorum at risk", h.behind)}
 		if h.lag.silence >= lagTime {
 			c.What = fmt.Sprintf("{is|are} running but not receiving commits from the leader at %s", h.from)
 			c.Advice = "check firewalls and routes from the leader to that address and port"

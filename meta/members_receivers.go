@@ -6,6 +6,7 @@ import (
 	"strings"
 	"time"
 
+	"pstorage/internal/catalog"
 	"pstorage/meta/fsm"
 	"pstorage/meta/monitoring/health"
 )
@@ -39,9 +40,8 @@ func (m *membership) unequalReceivers(_ *fsm.View, add func(health.Condition)) {
 	all = slices.Compact(all)
 	for id, names := range has {
 		if lacks := slices.DeleteFunc(slices.Clone(all), func(name string) bool { return slices.Contains(names, name) }); len(lacks) > 0 {
-			add(health.Condition{Code: "delivery-unequal", Severity: health.Warning, Kind: health.MetadataServer, Object: strconv.FormatUint(id, 10),
-				What: "{lacks|lack} event receivers that other metadata servers have: " + strings.Join(lacks, ", "), Advice: "install the same events.conf " +
-					"on the hosts of all metadata servers"})
+			add(health.Condition{Code: catalog.DeliveryUnequal, Kind: health.MetadataServer, Object: strconv.FormatUint(id, 10),
+				What: "{lacks|lack} event receivers that other metadata servers have: " + strings.Join(lacks, ", ")})
 		}
 	}
 }

@@ -33,6 +33,8 @@ type Condition struct {
 	Objects   []string `json:"objects"`
 	Summary   string   `json:"summary"`
 	Advice    string   `json:"advice,omitempty"`
+	Meaning   string   `json:"meaning,omitempty" doc:"What the condition means in general."`
+	Runbook   string   `json:"runbook,omitempty" doc:"The page of the manual with the steps to take."`
 }
 
 // kind converts a kind of objects. The command line's JSON keeps its released term for a directory.
@@ -71,7 +73,7 @@ func (c *caller) getStatus(ctx context.Context, _ *struct{}) (*reply[Status], er
 	return &reply[Status]{Status{
 		Cluster: s.Cluster, ClusterID: s.ClusterID, Health: s.Health, Chunks: s.Chunks, Packing: s.Packing,
 		Conditions: views.Map(s.Conditions, func(c views.Condition) Condition {
-			return Condition{c.Condition, c.Severity, kind(c.Kind), c.Objects, c.Summary, c.Advice}
+			return Condition{c.Condition, c.Severity, kind(c.Kind), c.Objects, c.Summary, c.Advice, c.Meaning(), c.Runbook}
 		}),
 		MetadataServers: views.Map(s.MDS, func(m views.MDS) MetadataServer {
 			return MetadataServer{m.ID, m.Address, m.Status, m.Leader, m.Version}

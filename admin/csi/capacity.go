@@ -14,6 +14,7 @@ import (
 	"pstorage/admin"
 	"pstorage/admin/attr"
 	"pstorage/admin/views"
+	"pstorage/internal/catalog"
 	"pstorage/meta/fsm"
 )
 
@@ -86,7 +87,7 @@ func (c *Config) checkSpace(ctx context.Context, action, name string, attributes
 // would wait indefinitely, and a process that waits for a device cannot be killed.
 func checkPlacement(v views.Volume) error {
 	for _, c := range v.Conditions {
-		if isUnformatted(v.Labels) && c.Condition == "placement" && c.Severity == "blocked" {
+		if isUnformatted(v.Labels) && c.Is(catalog.Placement) && c.Severity == "blocked" {
 			return refusef("%s %s", c.Summary, c.Advice)
 		}
 	}

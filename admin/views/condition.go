@@ -6,6 +6,7 @@ import (
 	"strings"
 	"time"
 
+	"pstorage/internal/catalog"
 	"pstorage/internal/english"
 	"pstorage/meta/metapb"
 )
@@ -23,6 +24,7 @@ type Condition struct {
 	SinceAt   time.Time `json:"since,omitzero"`
 	Summary   string    `json:"summary"`             // the objects and the problem as complete sentences
 	CausedBy  string    `json:"caused_by,omitempty"` // the name of the condition that is its root cause
+	Runbook   string    `json:"runbook,omitempty"`   // the page of the manual with the steps to take
 
 	cause int // position of the root cause in the list, counted from 1
 }
@@ -31,7 +33,7 @@ func newConditions(list []*metapb.Condition) []Condition {
 	out := Map(list, func(c *metapb.Condition) Condition {
 		return Condition{Condition: c.GetCode(), Severity: word(c.GetSeverity()), Kind: c.GetKind(), Objects: append([]string{}, c.GetObjects()...),
 			Count: c.GetCount(), What: c.GetWhat(), Advice: c.GetAdvice(), Since: c.GetSinceUnix(), SinceAt: Time(c.GetSinceUnix()),
-			Summary: summaryOf(c)}
+			Summary: summaryOf(c), Runbook: rowOf(c.GetCode()).RunbookPath()}
 	})
 	for i, c := range list {
 		if at := int(c.GetCause()); at > 0 && at <= len(list) && list[at-1].GetCause() == 0 {
@@ -40,6 +42,18 @@ func newConditions(list []*metapb.Condition) []Condition {
 	}
 	return out
 }
+
+// rowOf returns an empty row for a condition of a later version.
+func rowOf(name string) catalog.Row {
+	code, _ := catalog.Lookup(name)
+	return code.Row()
+}
+
+// Is reports whether the condition has a code.
+func (c Condition) Is(code catalog.Code) bool { return c.Condition == code.String() }
+
+// Meaning explains the condition's code in general. It is empty if this version does not know it.
+func (c Condition) Meaning() string { return rowOf(c.Condition).Meaning }
 
 // summaryOf composes the summary if the leader is too old to send one.
 func summaryOf(c *metapb.Condition) string {

@@ -6,6 +6,7 @@ import (
 	"strings"
 
 	"pstorage/admin/size"
+	"pstorage/internal/catalog"
 	"pstorage/internal/english"
 	"pstorage/meta/metapb"
 )
@@ -109,7 +110,7 @@ func (c CS) Present() bool { return c.Status != "dropped" || c.Left > 0 }
 // markUnanswering notes which of the servers the conditions name as not answering their clients.
 func markUnanswering(servers []CS, conditions []Condition) {
 	for _, c := range conditions {
-		if c.Condition != "chunk-server-unanswering" {
+		if !c.Is(catalog.ChunkServerUnanswering) {
 			continue
 		}
 		for i := range servers {

@@ -9,6 +9,7 @@ import (
 
 	"pstorage/admin/attr"
 	"pstorage/admin/size"
+	"pstorage/internal/catalog"
 	"pstorage/meta/metapb"
 )
 
@@ -167,13 +168,13 @@ func (v Volume) State() string {
 		return ""
 	case v.Import != nil:
 		return "importing"
-	case v.Offline == 0 && (v.Lost > 0 || v.reports("chunks-unrecorded")) && v.is("failure"):
+	case v.Offline == 0 && (v.Lost > 0 || v.reports(catalog.ChunksUnrecorded)) && v.is("failure"):
 		return "damaged"
 	case v.Offline > 0 || v.is("failure"):
 		return "offline"
 	case v.Blocked > 0 || v.is("blocked"):
 		return "blocked"
-	case v.Degraded == 0 && v.reports("volume-doubtful"):
+	case v.Degraded == 0 && v.reports(catalog.VolumeDoubtful):
 		return "doubtful"
 	case v.Degraded > 0 || v.is("degraded"):
 		return "degraded"
@@ -183,8 +184,8 @@ func (v Volume) State() string {
 	return "healthy"
 }
 
-func (v Volume) reports(code string) bool {
-	return slices.ContainsFunc(v.Conditions, func(c Condition) bool { return c.Condition == code })
+func (v Volume) reports(code catalog.Code) bool {
+	return slices.ContainsFunc(v.Conditions, func(c Condition) bool { return c.Is(code) })
 }
 
 // is reports whether the volume's gravest condition has this severity.

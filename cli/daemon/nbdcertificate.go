@@ -4,6 +4,7 @@ import (
 	"context"
 	"time"
 
+	"pstorage/internal/catalog"
 	"pstorage/meta/metapb"
 	"pstorage/meta/monitoring/daemons"
 	"pstorage/target/nbd"
@@ -24,10 +25,10 @@ func (f *NBDFlags) certificateProblem() *metapb.HostProblem {
 	if what == "" {
 		return nil
 	}
-	p := &metapb.HostProblem{Code: daemons.NBDCertificate, What: daemons.Literal(what),
+	p := &metapb.HostProblem{Code: catalog.NBDCertificate.String(), What: daemons.Literal(what),
 		Advice: "renew or correct the files in the directory of --nbd-tls-certificates, and remove any CA that is no longer used"}
 	if refuses {
-		p.Code = daemons.NBDCertificateInvalid
+		p.Code = catalog.NBDCertificateInvalid.String()
 	}
 	return p
 }

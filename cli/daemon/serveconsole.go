@@ -18,6 +18,7 @@ import (
 	"pstorage/admin/console/view"
 	"pstorage/cli/cmdutil"
 	"pstorage/cli/host"
+	"pstorage/internal/catalog"
 	"pstorage/meta"
 	"pstorage/meta/client"
 	"pstorage/meta/discovery"
@@ -175,6 +176,6 @@ func consoleCertificateProblem(served *console.Console) *metapb.HostProblem {
 	if what == "" {
 		return nil
 	}
-	return &metapb.HostProblem{Code: daemons.ConsoleCertificate, What: daemons.Literal(what),
+	return &metapb.HostProblem{Code: catalog.ConsoleCertificate.String(), What: daemons.Literal(what),
 		Advice: "renew or correct the files of --console-cert and --console-key, which are reloaded automatically"}
 }

@@ -8,6 +8,7 @@ import (
 	"sync"
 	"time"
 
+	"pstorage/internal/catalog"
 	"pstorage/internal/retry"
 	"pstorage/meta/fsm"
 	"pstorage/meta/metapb"
@@ -112,7 +113,8 @@ func (u *upkeep) serviceCheck(service, advice string, ensure func() error) func(
 			u.log.Warn("service is not running", "service", service, "error", err, "advice", advice)
 		}
 		last = err.Error()
-		return &metapb.HostProblem{Code: daemons.ServiceDown, Subject: daemons.Literal(service), What: daemons.Literal(last), Advice: daemons.Literal(advice)}
+		return &metapb.HostProblem{Code: catalog.ServiceDown.String(), Subject: daemons.Literal(service), What: daemons.Literal(last),
+			Advice: daemons.Literal(advice)}
 	}
 }
 
@@ -131,7 +133,9 @@ func (u *upkeep) conditions(host string) health.Source {
 		var v metapb.Vitals
 		u.report(&v)
 		for _, p := range v.Problems {
-			add(daemons.ConditionOf(host, p))
+			if c, known := daemons.ConditionOf(host, p); known {
+				add(c)
+			}
 		}
 	}
 }

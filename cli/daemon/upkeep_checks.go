@@ -18,12 +18,12 @@ import (
 	"pstorage/cli/cmdutil"
 	"pstorage/cli/host"
 	"pstorage/cs/hotplug"
+	"pstorage/internal/catalog"
 	"pstorage/internal/expiry"
 	"pstorage/internal/lockfile"
 	"pstorage/internal/openfiles"
 	"pstorage/internal/retry"
 	"pstorage/meta/metapb"
-	"pstorage/meta/monitoring/budget"
 	"pstorage/meta/monitoring/daemons"
 	"pstorage/target"
 )
@@ -81,7 +81,7 @@ func openFilesProblem(used, limit int) *metapb.HostProblem {
 	if !expiry.Near(uint64(used), uint64(limit)) {
 		return nil
 	}
-	return &metapb.HostProblem{Code: budget.NearCode, Subject: "open-files", Advice: openfiles.Advice,
+	return &metapb.HostProblem{Code: catalog.LimitNear.String(), Subject: "open-files", Advice: openfiles.Advice,
 		What: fmt.Sprintf("a front end is close to %d open files, from which it refuses connections", limit)}
 }
 
@@ -100,7 +100,7 @@ func inodesProblem(dir string, free, total uint64) *metapb.HostProblem {
 	if free >= plentyOfInodes || !expiry.Near(total-min(free, total), total) {
 		return nil
 	}
-	return &metapb.HostProblem{Code: budget.NearCode, Subject: daemons.Literal(dir), What: "the file system has less than 10% of its inodes left",
+	return &metapb.HostProblem{Code: catalog.LimitNear.String(), Subject: daemons.Literal(dir), What: "the file system has less than 10% of its inodes left",
 		Advice: "delete other files from it (df -i, du --inodes), or move the server to another disk"}
 }
 

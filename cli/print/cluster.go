@@ -42,6 +42,9 @@ func problemLines(p views.Problem) []Line {
 	for _, advice := range p.Remedies() {
 		out = append(out, Line{"    -> " + views.Printable(advice), Plain})
 	}
+	if len(p.Remedies()) > 0 && p.Runbook != "" {
+		out = append(out, Line{"       See " + p.Runbook + ".", Plain})
+	}
 	return out
 }
 

@@ -114,7 +114,7 @@ func verification(s views.Status) string {
 		return "Recovered: volumes cannot be opened until the metadata has been reconciled with the chunk servers"
 	}
 	return fmt.Sprintf("Recovered: volumes cannot be opened until these chunk servers report their replicas: %s. Start them, "+
-		"or remove permanently lost servers with rm-cs -f.",
+		`or drop permanently lost servers with "pstorage rm-cs -f ID".`,
 		strings.Trim(strings.ReplaceAll(fmt.Sprint(s.Unreported), " ", ", "), "[]"))
 }
 

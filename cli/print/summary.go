@@ -9,6 +9,7 @@ import (
 
 	"pstorage/admin/size"
 	"pstorage/admin/views"
+	"pstorage/internal/catalog"
 	"pstorage/internal/english"
 )
 
@@ -122,7 +123,7 @@ func summarizeServers(s views.Status, l *summary) {
 func summarizeData(s views.Status, l *summary) {
 	c := s.Chunks
 	lost := slices.ContainsFunc(s.Conditions, func(c views.Condition) bool {
-		return c.Condition == "blocks-lost" || c.Condition == "shards-unavailable"
+		return c.Is(catalog.BlocksLost) || c.Is(catalog.ShardsUnavailable)
 	})
 	if good := c.Degraded+c.Blocked+c.Offline == 0 && !lost; l.all || !good && s.States == nil {
 		l.add(markLevel(good), "Chunks: %s %s healthy, %s degraded, %s blocked, %s offline, %d replicating", mark(good),

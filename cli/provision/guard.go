@@ -16,6 +16,7 @@ import (
 	"pstorage/cli/host"
 	"pstorage/cli/plan"
 	"pstorage/cs/drive"
+	"pstorage/internal/catalog"
 	"pstorage/internal/english"
 	"pstorage/internal/gate"
 	"pstorage/meta/discovery"
@@ -111,7 +112,7 @@ func lacksData(status views.Status) string {
 		return "the cluster has no available replica of " + english.Count(status.Chunks.Offline, "chunk")
 	case status.Verifying, status.Health == "unknown":
 		return "the cluster is still checking its replicas"
-	case slices.ContainsFunc(status.Conditions, func(c views.Condition) bool { return c.Condition == "recovery-unaccepted" }):
+	case slices.ContainsFunc(status.Conditions, func(c views.Condition) bool { return c.Is(catalog.RecoveryUnaccepted) }):
 		return "the result of mds-recover has not been accepted"
 	}
 	return ""

@@ -1,6 +1,7 @@
 # Prometheus alert rules for pstorage, described in docs/reference/metrics.md.
 # Each cluster must be one job whose name begins with "pstorage".
 # The "runbook" annotation names a page and section in docs/troubleshooting.
+# The "remedy" annotation of an alert on a condition names its section in docs/reference.
 # The leader's metrics are aggregated by job, so that an election does not restart an alert.
 groups:
   - name: pstorage-state
@@ -20,6 +21,7 @@ groups:
         annotations:
           summary: "{{ $labels.job }}: data is unreadable or automatic recovery has stopped ({{ $labels.condition }})"
           runbook: problems.md#check-cluster-health
+          remedy: "conditions.md#{{ $labels.condition }}"
 
       - alert: PstorageRequestsWait
         expr: max by (job, condition) (pstorage_mds_conditions{severity="blocked"}) > 0
@@ -28,6 +30,7 @@ groups:
         annotations:
           summary: "{{ $labels.job }}: client I/O is blocked ({{ $labels.condition }})"
           runbook: problems.md#slow-or-blocked-requests
+          remedy: "conditions.md#{{ $labels.condition }}"
 
       # The second clause keeps the alert firing while there is no leader.
       - alert: PstorageDataLost
@@ -75,6 +78,7 @@ groups:
         annotations:
           summary: "{{ $labels.job }}: the condition {{ $labels.condition }} needs attention; run pstorage stat"
           runbook: problems.md#check-cluster-health
+          remedy: "conditions.md#{{ $labels.condition }}"
 
       - alert: PstorageBackupFailed
         expr: max by (job, schedule) (pstorage_mds_backup_volumes{state="failed"}) > 0
@@ -94,6 +98,7 @@ groups:
         annotations:
           summary: "{{ $labels.job }}: backups {{ with $labels.schedule }}of schedule {{ . }} {{ end }}are overdue ({{ $value }} affected)"
           runbook: problems.md#backup-failed-or-is-late
+          remedy: "conditions.md#backup-late"
 
   - name: pstorage-servers
     rules:
@@ -157,6 +162,7 @@ groups:
         annotations:
           summary: "{{ $labels.job }}: the cluster has 10% or less free space"
           runbook: problems.md#low-space
+          remedy: "conditions.md#room-scarce"
 
       - alert: PstorageFullSoon
         expr: max by (job) (pstorage_mds_conditions{condition="space-running-out"}) > 0
@@ -165,6 +171,7 @@ groups:
         annotations:
           summary: "{{ $labels.job }}: sustained growth will soon fill the cluster; pstorage stat shows when"
           runbook: problems.md#low-space
+          remedy: "conditions.md#space-running-out"
 
       - alert: PstorageRebuildNoSpace
         expr: max by (job) (pstorage_mds_conditions{condition="rebuild-no-space"}) > 0
@@ -173,6 +180,7 @@ groups:
         annotations:
           summary: "{{ $labels.job }}: too little space is free to rebuild after the loss of a failure domain"
           runbook: problems.md#low-space
+          remedy: "conditions.md#rebuild-no-space"
 
       # The second clause prevents an alert during the initial import into an empty cluster.
       - alert: PstorageSpaceRunsOut
@@ -232,6 +240,7 @@ groups:
         annotations:
           summary: "{{ $labels.job }}: mirrors are not keeping up ({{ $labels.condition }}, {{ $value }} affected)"
           runbook: problems.md#mirror-is-not-replicating
+          remedy: "conditions.md#{{ $labels.condition }}"
 
       - alert: PstorageMirrorSplitBrain
         expr: max by (job, condition) (pstorage_mds_conditions{condition=~"mirror-two-primaries|mirror-split-brain"}) > 0
@@ -240,6 +249,7 @@ groups:
         annotations:
           summary: "{{ $labels.job }}: mirrors need a decision after a failover ({{ $labels.condition }}, {{ $value }} affected)"
           runbook: problems.md#mirror-is-not-replicating
+          remedy: "conditions.md#{{ $labels.condition }}"
 
   - name: pstorage-high-availability
     rules:

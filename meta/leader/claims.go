@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 
+	"pstorage/internal/catalog"
 	"pstorage/internal/claim"
 	"pstorage/meta/fsm"
 	"pstorage/meta/fsm/fsmpb"
@@ -107,9 +108,8 @@ func refusedClients(v *fsm.View, add func(health.Condition)) {
 	for _, c := range fsm.ClaimsOf(v).Refused() {
 		if !reported[c.Path] {
 			reported[c.Path] = true
-			add(health.Condition{Code: "client-refused", Severity: health.Warning, Kind: health.Volume, Object: c.Path[1:],
-				What:   fmt.Sprintf("{refuses|refuse} client %s, which may still hold earlier data of that name", claim.Initiator(c.Client)),
-				Advice: `stop its old guest or remove its old device, and then run "pstorage claims clear"; "pstorage claims list" shows the names`})
+			add(health.Condition{Code: catalog.ClientRefused, Kind: health.Volume, Object: c.Path[1:],
+				What: fmt.Sprintf("{refuses|refuse} client %s, which may still hold earlier data of that name", claim.Initiator(c.Client))})
 		}
 	}
 }

@@ -4,10 +4,10 @@ import (
 	"slices"
 	"time"
 
+	"pstorage/internal/catalog"
 	"pstorage/meta/config"
 	"pstorage/meta/fsm"
 	"pstorage/meta/fsm/fsmpb"
-	"pstorage/meta/internal/review"
 	"pstorage/meta/internal/status"
 	"pstorage/meta/metapb"
 	"pstorage/meta/monitoring/activity"
@@ -33,8 +33,8 @@ func (l *Leader) briefNow(v *fsm.View, f *fsm.File, a status.Degradation) *metap
 		out.LostBlocks, out.EarlierChunks = l.losses.Blocks(v, f.ID), fsm.EarlierChunks(v, f.ID)
 		if all := l.monitor.Conditions(v, f.Path); len(all) > 0 {
 			out.Conditions = []*metapb.Condition{{Severity: all[0].Severity}}
-			if at := slices.IndexFunc(all, func(c health.Condition) bool { return c.Code == review.DoubtfulCode }); at >= 0 {
-				out.Conditions = append(out.Conditions, &metapb.Condition{Code: review.DoubtfulCode, Severity: all[at].Severity})
+			if at := slices.IndexFunc(all, func(c health.Condition) bool { return c.Code == catalog.VolumeDoubtful }); at >= 0 {
+				out.Conditions = append(out.Conditions, &metapb.Condition{Code: catalog.VolumeDoubtful.String(), Severity: all[at].Severity})
 			}
 		}
 	}

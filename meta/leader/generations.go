@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"time"
 
+	"pstorage/internal/catalog"
 	"pstorage/internal/retry"
 	"pstorage/meta/chunks/sessions"
 	"pstorage/meta/fsm"
@@ -86,14 +87,14 @@ func (l *Leader) copies(v *fsm.View, add func(health.Condition)) {
 		}
 		there := fmt.Sprintf("%s on %s", d.Folder, d.Host)
 		original := fmt.Sprintf("%s on %s", is.Generation.GetFolder(), is.Generation.GetHost())
-		c := health.Condition{Code: "chunk-server-copied", Severity: health.Warning, Kind: health.ChunkServer, Object: number(d.Server), Since: d.Since,
+		c := health.Condition{Code: catalog.ChunkServerCopied, Kind: health.ChunkServer, Object: number(d.Server), Since: d.Since,
 			What:   fmt.Sprintf("{is|are} running from %s. A duplicate in %s was refused", original, there),
 			Advice: fmt.Sprintf("stop the process that uses %s, and delete that directory", there)}
 		if !d.Live {
 			c.What = fmt.Sprintf("{is|are} down. An outdated copy in %s was refused because it lacks the data written since %s",
 				there, d.AsOf.UTC().Format(time.DateTime))
 			c.Advice = fmt.Sprintf("start the server from %s; if that directory is permanently lost, stop the other process "+
-				"and run cs-recover -r %s on its host", original, d.Folder)
+				`and run "pstorage cs-recover -r %s" on its host`, original, d.Folder)
 		}
 		add(c)
 	}

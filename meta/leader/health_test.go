@@ -8,6 +8,7 @@ import (
 	"testing"
 	"time"
 
+	"pstorage/internal/catalog"
 	"pstorage/meta/chunks/sessions"
 	"pstorage/meta/metapb"
 	"pstorage/meta/metatest"
@@ -20,6 +21,11 @@ func wellbeing(t *testing.T, c *metatest.Cluster) *metapb.StatusReply {
 	s, err := c.Leader().Status(context.Background(), &metapb.StatusRequest{})
 	if err != nil {
 		t.Fatal(err)
+	}
+	for _, c := range s.Conditions {
+		if code, _ := catalog.Lookup(c.Code); !slices.Contains(code.Row().Severities, catalog.Severity(health.Word(c.Severity))) {
+			t.Errorf("the catalog has no row for %v", c)
+		}
 	}
 	return s
 }

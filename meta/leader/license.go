@@ -6,6 +6,7 @@ import (
 	"sync"
 	"time"
 
+	"pstorage/internal/catalog"
 	"pstorage/meta/config"
 	"pstorage/meta/fsm"
 	"pstorage/meta/fsm/fsmpb"
@@ -136,8 +137,7 @@ func (l *Leader) licenseConditions(v *fsm.View, add func(health.Condition)) {
 	if present == nil || err != nil {
 		return
 	}
-	c := health.Condition{Code: "license-limit", Severity: health.Warning, Advice: "obtain a new license from the provider, " +
-		"and run update-license or load-license"}
+	c := health.Condition{Code: catalog.LicenseLimit}
 	use := l.licensed.now(v)
 	status, why := present.Status(use)
 	switch refused := present.AllowChunks(use, root.Policy.ChunkSize); {

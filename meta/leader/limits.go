@@ -8,12 +8,12 @@ import (
 	"sync"
 	"time"
 
+	"pstorage/internal/catalog"
 	"pstorage/internal/expiry"
 	"pstorage/meta/config"
 	"pstorage/meta/fsm"
 	"pstorage/meta/fsm/fsmpb"
 	"pstorage/meta/internal/review"
-	"pstorage/meta/monitoring/budget"
 	"pstorage/meta/monitoring/health"
 )
 
@@ -74,8 +74,8 @@ func (l *Leader) quotas(v *fsm.View, add func(health.Condition)) {
 // quota returns the condition of a directory whose quota is nearly or fully used up, or has
 // refused a request recently.
 func (l *Leader) quota(path string, q *fsmpb.Quota) (_ health.Condition, reached bool) {
-	c := health.Condition{Code: "quota-reached", Severity: health.Warning, Kind: health.Folder,
-		Object: path, Advice: "raise the quota (pstorage quota), or delete volumes in the directory"}
+	c := health.Condition{Code: catalog.QuotaReached, Kind: health.Folder,
+		Object: path}
 	if path != "/" {
 		c.Object = strings.TrimPrefix(path, "/")
 	}
@@ -85,7 +85,7 @@ func (l *Leader) quota(path string, q *fsmpb.Quota) (_ health.Condition, reached
 	case l.quotaRefusals.lately(path, q.Limit-q.Used):
 		c.What = "the quota recently prevented a volume from being created or grown"
 	case expiry.Near(q.Used, q.Limit):
-		c.Code, c.What = budget.NearCode, "{has|have} less than 10% of the quota left"
+		c.Code, c.What, c.Advice = catalog.LimitNear, "{has|have} less than 10% of the quota left", catalog.QuotaReached.Row().Remedy
 	}
 	return c, c.What != ""
 }
@@ -94,7 +94,7 @@ func (l *Leader) quota(path string, q *fsmpb.Quota) (_ health.Condition, reached
 func (l *Leader) fullServers(v *fsm.View, add func(health.Condition)) {
 	for id, s := range l.sessions.Fleet(v, config.Parse(v.Config())) {
 		if s.Active && !s.Leaving && s.Free == 0 {
-			add(health.Condition{Code: "chunk-server-full", Severity: health.Warning, Kind: health.ChunkServer, Object: number(id),
+			add(health.Condition{Code: catalog.ChunkServerFull, Kind: health.ChunkServer, Object: number(id),
 				What:   "{is|are} full, and cannot store new data",
 				Advice: "check whether other files use up the disk's space or inodes (df, df -i, du); otherwise, " + review.SpaceAdvice(v)})
 		}

@@ -9,6 +9,7 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 
+	"pstorage/internal/catalog"
 	"pstorage/meta/config"
 	"pstorage/meta/fsm"
 	"pstorage/meta/mirrorpb"
@@ -97,45 +98,43 @@ func mirrorState(v *fsm.View, m *mirrorpb.Mirror, now int64) string {
 func mirrorConditions(v *fsm.View, add func(health.Condition)) {
 	now := unixNow()
 	for _, m := range v.Mirrors() {
-		report := func(code, what, advice string) {
-			add(health.Condition{Code: code, Severity: health.Warning, Kind: health.Mirror, Object: m.Name, What: what, Advice: advice})
+		report := func(code catalog.Code, what, advice string) {
+			add(health.Condition{Code: code, Kind: health.Mirror, Object: m.Name, What: what, Advice: advice})
 		}
 		switch state := mirrorState(v, m, now); {
 		case state == mirrorpb.StateTwoPrimaries:
-			report("mirror-two-primaries", "{is|are} primary both here and at "+m.Peer+", so nothing is replicated",
-				"run mirror demote at the site that is no longer in use")
+			report(catalog.MirrorTwoPrimaries, "{is|are} primary both here and at "+m.Peer+", so nothing is replicated", "")
 		case state == mirrorpb.StateSplitBrain:
 			demoted := "this site"
 			if m.Standoff == mirrorpb.Standoff_PEER_DIVERGED {
 				demoted = m.Peer
 			}
-			report("mirror-split-brain", "{has|have} unreplicated writes from before a failover at "+demoted+", so nothing is replicated",
-				"run mirror resync at "+demoted+", which keeps those writes in a snapshot")
+			report(catalog.MirrorSplitBrain, "{has|have} unreplicated writes from before a failover at "+demoted+", so nothing is replicated",
+				`run "pstorage mirror resync NAME" at `+demoted+", which keeps those writes in a snapshot")
 		case !v.MirrorPeer(m.Peer).GetPaired():
-			report("mirror-failed", "{has|have} no peer, because "+m.Peer+" was unpaired", "pair the clusters again, or run mirror remove")
+			report(catalog.MirrorFailed, "{has|have} no peer, because "+m.Peer+" was unpaired", `pair the clusters again, or run "pstorage mirror remove NAME"`)
 		case m.Error == mirrorpb.PeerError(m.Peer, mirrorpb.RemovedError):
-			report("mirror-failed", "{was|were} removed at "+m.Peer, "run mirror remove here too, which makes the volumes writable")
+			report(catalog.MirrorFailed, "{was|were} removed at "+m.Peer, `run "pstorage mirror remove NAME" here too, which makes the volumes writable`)
 		case m.Error != "":
 			direction := " to "
 			if m.Role == mirrorpb.Role_SECONDARY {
 				direction = " from "
 			}
-			report("mirror-failed", "{is|are} failing to replicate"+direction+m.Peer+": "+m.Error, "check the link and both sites. Replication resumes automatically")
+			report(catalog.MirrorFailed, "{is|are} failing to replicate"+direction+m.Peer+": "+m.Error,
+				"check the link and both sites. Replication resumes automatically")
 		}
 		if what, advice := mirrorGap(v, m); what != "" {
-			report("mirror-incomplete", what, advice)
+			report(catalog.MirrorIncomplete, what, advice)
 		}
 		if m.Base == nil && m.Lag(now) > fsm.MinMirrorInterval {
-			report("mirror-initializing", "{has|have} not completed the first transfer, so no failover is possible",
-				"check its progress with mirror status NAME")
+			report(catalog.MirrorInitializing, "{has|have} not completed the first transfer, so no failover is possible", "")
 		}
 		if m.PlainPeer && m.Role == mirrorpb.Role_PRIMARY && config.Parse(v.Config()).RequireEncryption {
-			report("mirror-not-encrypted", "{is|are} replicated to "+m.Peer+", which does not require encryption at rest",
+			report(catalog.MirrorNotEncrypted, "{is|are} replicated to "+m.Peer+", which does not require encryption at rest",
 				`encrypt the disks at `+m.Peer+`, and run "pstorage require-encryption on" there`)
 		}
 		if lags(m, now) {
-			report("mirror-lagging", "{is|are} more than two intervals behind (mirror status shows the lag)",
-				"check the primary site, the link and the bandwidth limit")
+			report(catalog.MirrorLagging, "{is|are} more than two intervals behind (mirror status shows the lag)", "")
 		}
 	}
 }

@@ -5,6 +5,7 @@ import (
 	"net/netip"
 	"slices"
 
+	"pstorage/internal/catalog"
 	"pstorage/meta/config"
 	"pstorage/meta/fsm"
 	"pstorage/meta/fsm/fsmpb"
@@ -124,7 +125,7 @@ func keepsTargets(v *fsm.View, text string) error {
 // are that were started before it was set.
 func (l *Leader) outsideNetworks(v *fsm.View, add func(health.Condition)) {
 	for _, p := range l.networks(v).all {
-		c := health.Condition{Code: "outside-network", Severity: health.Warning, Kind: p.kind, Object: p.object}
+		c := health.Condition{Code: catalog.OutsideNetwork, Kind: p.kind, Object: p.object}
 		switch {
 		case p.network != "":
 			continue

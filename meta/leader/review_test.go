@@ -44,13 +44,13 @@ func TestAVolumeIsDoubtfulEverywhereUntilTheRecoveryIsAccepted(t *testing.T) {
 		c.Create("/later", 1, 1)
 		l := c.Lead()
 		time.Sleep(10 * time.Second)
-		wantCondition(t, c, health.Warning, review.DoubtfulCode, "f", "doubtful")
+		wantCondition(t, c, health.Warning, "volume-doubtful", "f", "doubtful")
 		list, err := l.List(t.Context(), &metapb.ListRequest{Path: "/", Brief: true})
 		if err != nil {
 			t.Fatal(err)
 		}
 		for _, f := range list.Files {
-			if doubtful := len(f.Conditions) == 2 && f.Conditions[1].Code == review.DoubtfulCode; doubtful != (f.Path == "/f") {
+			if doubtful := len(f.Conditions) == 2 && f.Conditions[1].Code == "volume-doubtful"; doubtful != (f.Path == "/f") {
 				t.Errorf("%s is listed with %v", f.Path, f.Conditions)
 			}
 		}
@@ -175,6 +175,6 @@ func TestAnIncompleteCountOfDoubtfulVolumesIsMarked(t *testing.T) {
 		}
 		recoverMetadata(c)
 		time.Sleep(10 * time.Second)
-		wantCondition(t, c, health.Warning, review.DoubtfulCode, "f", "at least 1000")
+		wantCondition(t, c, health.Warning, "volume-doubtful", "f", "at least 1000")
 	})
 }

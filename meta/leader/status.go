@@ -6,6 +6,7 @@ import (
 	"strconv"
 	"time"
 
+	"pstorage/internal/catalog"
 	"pstorage/internal/english"
 	"pstorage/meta/fsm"
 	"pstorage/meta/fsm/fsmpb"
@@ -40,7 +41,7 @@ func (l *Leader) Status(_ context.Context, in *metapb.StatusRequest) (*metapb.St
 
 // beginMonitor sets up the monitor of the cluster's status.
 func (l *Leader) beginMonitor() {
-	checks := status.Checks{Sessions: l.sessions, Servers: l.servers, Metadata: l.consensus.Metadata, Settings: licensedSettings}
+	checks := status.Checks{Sessions: l.sessions, Servers: l.servers, Metadata: l.consensus.Metadata, Settings: licensedSettings, Disk: l.disks.NameOf}
 	answers := func(host string) bool { return l.daemons.Answers(host) } // l.daemons is set later
 	l.monitor = status.NewMonitor(monitored{l}, checks, status.Explainer{Stopped: l.excuses.has, Answers: answers})
 	for _, s := range l.sources() {
@@ -62,9 +63,8 @@ func (l *Leader) Watch(s health.Source) { l.monitor.Watch(s) }
 
 func (l *Leader) awaitedBlocks(_ *fsm.View, add func(health.Condition)) {
 	if n := l.scrub.Awaiting(); n > 0 {
-		add(health.Condition{Code: "blocks-bad", Severity: health.Degraded,
-			What:   fmt.Sprintf("corrupt blocks in %s cannot be repaired while chunk servers that may have valid replicas are down", english.Count(n, "chunk")),
-			Advice: "start the chunk servers, or remove permanently lost servers with rm-cs -f"})
+		add(health.Condition{Code: catalog.BlocksBad,
+			What: fmt.Sprintf("corrupt blocks in %s cannot be repaired while chunk servers that may have valid replicas are down", english.Count(n, "chunk"))})
 	}
 }
 

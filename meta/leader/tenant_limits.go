@@ -7,6 +7,7 @@ import (
 	"sync"
 	"time"
 
+	"pstorage/internal/catalog"
 	"pstorage/meta/fsm"
 	"pstorage/meta/fsm/fsmpb"
 	"pstorage/meta/metapb"
@@ -74,7 +75,7 @@ func (r *tenantRefusals) report(add func(health.Condition)) {
 	defer r.mu.Unlock()
 	maps.DeleteFunc(r.last, func(_ string, old tenantRefusal) bool { return time.Since(old.at) > refusalAge })
 	for tenant, last := range r.last {
-		add(health.Condition{Code: "tenant-limit-reached", Severity: health.Warning, Kind: health.Folder, Object: strings.TrimPrefix(tenant, "/"),
-			What: "a request was recently refused (" + last.reason + ")", Advice: "check the usage, and raise the limit if necessary (pstorage quota)"})
+		add(health.Condition{Code: catalog.TenantLimitReached, Kind: health.Folder, Object: strings.TrimPrefix(tenant, "/"),
+			What: "a request was recently refused (" + last.reason + ")"})
 	}
 }

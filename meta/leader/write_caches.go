@@ -7,6 +7,7 @@ import (
 	"sync"
 	"time"
 
+	"pstorage/internal/catalog"
 	"pstorage/internal/retry"
 	"pstorage/meta/fsm"
 	"pstorage/meta/fsm/fsmpb"
@@ -169,11 +170,11 @@ func (c *writeCaches) conditions(v *fsm.View, add func(health.Condition)) {
 		if n.GetHolder() == nil || n.Epoch != r.epoch {
 			continue
 		}
-		found := health.Condition{Code: "writes-not-durable", Severity: health.Warning, Kind: health.Volume, Object: strings.TrimPrefix(v.Path(id), "/"),
+		found := health.Condition{Code: catalog.WritesNotDurable, Kind: health.Volume, Object: strings.TrimPrefix(v.Path(id), "/"),
 			What: "{is|are} at risk of losing acknowledged writes in a power failure, because "}
 		if r.neverFlushed {
 			found.What += "write-cache is on and the initiators do not flush"
-			found.Advice = "set write-cache=off with set-attr"
+			found.Advice = `run "pstorage set-attr VOLUME write-cache=off"`
 		} else {
 			found.What += "the front end on " + n.Holder.Host + " is too old to disable the write cache"
 			found.Advice = "upgrade and restart the front end"

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"pstorage/admin/views"
+	"pstorage/internal/catalog"
 	"pstorage/internal/english"
 )
 
@@ -38,26 +39,27 @@ func SpaceWarning(s *views.Status) (tone, caveat string) {
 	if r := s.Replication; r != nil && r.Max > 0 && r.Max < r.Norm {
 		tone, caveat = "warn", fmt.Sprintf("New data gets only %d of %d replicas.", r.Max, r.Norm)
 	}
-	if has(s, "space-running-out") || has(s, "rebuild-no-space") {
+	if has(s, catalog.SpaceRunningOut) || has(s, catalog.RebuildNoSpace) {
 		tone = "warn"
 	}
-	if i := slices.IndexFunc(s.Conditions, func(c views.Condition) bool { return c.Condition == "room-scarce" }); i >= 0 {
+	if i := slices.IndexFunc(s.Conditions, func(c views.Condition) bool { return c.Is(catalog.RoomScarce) }); i >= 0 {
 		tone = Tone(s.Conditions[i].Severity)
 	}
 	return tone, caveat
 }
 
-func has(s *views.Status, code string) bool {
-	return slices.ContainsFunc(s.Conditions, func(c views.Condition) bool { return c.Condition == code })
+func has(s *views.Status, code catalog.Code) bool {
+	return slices.ContainsFunc(s.Conditions, func(c views.Condition) bool { return c.Is(code) })
 }
 
 func full(s *views.Status) bool {
-	return has(s, "no-room") || slices.ContainsFunc(s.Conditions, func(c views.Condition) bool { return c.Condition == "room-scarce" && c.Severity == "blocked" })
+	return has(s, catalog.NoRoom) ||
+		slices.ContainsFunc(s.Conditions, func(c views.Condition) bool { return c.Is(catalog.RoomScarce) && c.Severity == "blocked" })
 }
 
 func verdict(s *views.Status) string {
 	switch {
-	case has(s, "blocks-lost"):
+	case has(s, catalog.BlocksLost):
 		return "Data has been lost."
 	case s.Health == "unknown":
 		return "Cluster health is being determined."
@@ -67,13 +69,13 @@ func verdict(s *views.Status) string {
 		return "The cluster requires intervention."
 	case s.Health == "blocked" && full(s):
 		return "The cluster is full."
-	case s.Health == "blocked" && (has(s, "chunks-blocked") || has(s, "requests-wait") || has(s, "placement")):
+	case s.Health == "blocked" && (has(s, catalog.ChunksBlocked) || has(s, catalog.RequestsWait) || has(s, catalog.Placement)):
 		return "Writes are blocked."
 	case s.Health == "blocked":
 		return "Some clients are blocked."
-	case has(s, "recovery-unaccepted"):
+	case has(s, catalog.RecoveryUnaccepted):
 		return "The recovered metadata has not been accepted."
-	case s.Health == "degraded" && has(s, "metadata-disk-full"):
+	case s.Health == "degraded" && has(s, catalog.MetadataDiskFull):
 		return "A metadata server is low on disk space."
 	case s.Chunks.Degraded > 0:
 		return "Data is available with reduced redundancy."

@@ -19,6 +19,7 @@ import (
 	"pstorage/cli/provision"
 	"pstorage/cs/hotplug"
 	"pstorage/cs/luks"
+	"pstorage/internal/catalog"
 	"pstorage/internal/english"
 	"pstorage/internal/gate"
 	"pstorage/internal/lockfile"
@@ -113,8 +114,8 @@ func (w *Watcher) check(ctx context.Context) *metapb.Vitals {
 	ctx, cancel := context.WithTimeout(ctx, gate.Timeout)
 	defer cancel()
 	found := &metapb.Vitals{}
-	add := func(code, what, advice string) {
-		found.Problems = append(found.Problems, &metapb.HostProblem{Code: code, What: daemons.Literal(what), Advice: advice})
+	add := func(code catalog.Code, what, advice string) {
+		found.Problems = append(found.Problems, &metapb.HostProblem{Code: code.String(), What: daemons.Literal(what), Advice: advice})
 	}
 	keys, err := w.store.KeysAtBoot(ctx)
 	switch {
@@ -126,7 +127,7 @@ func (w *Watcher) check(ctx context.Context) *metapb.Vitals {
 			w.log.Warn("cannot get the disk key; the next boot would leave the disks locked", "error", err)
 		}
 		w.failure, found.DiskKeys = err.Error(), w.found.Load().GetDiskKeys()
-		add(daemons.DiskKeyUnusable, "a disk key command or file that does not work, so the next boot would leave the disks locked",
+		add(catalog.DiskKeyUnusable, "a disk key command or file that does not work, so the next boot would leave the disks locked",
 			statusAdvice+" for the reason, and fix it before a reboot")
 		return found
 	}
@@ -136,14 +137,14 @@ func (w *Watcher) check(ctx context.Context) *metapb.Vitals {
 	}
 	disks, err := Survey(ctx, w.env, keys)
 	if err != nil && len(keys) > 0 {
-		add(daemons.DiskKeyMismatch, "disks on which the disk key cannot be tested: "+err.Error(), statusAdvice)
+		add(catalog.DiskKeyMismatch, "disks on which the disk key cannot be tested: "+err.Error(), statusAdvice)
 	}
 	judge(disks, keys, add)
 	return found
 }
 
 // judge leaves missing disks to the conditions of their servers.
-func judge(disks []Disk, keys luks.Ring, add func(code, what, advice string)) {
+func judge(disks []Disk, keys luks.Ring, add func(code catalog.Code, what, advice string)) {
 	var closed, old []string
 	for _, d := range disks {
 		switch {
@@ -155,11 +156,11 @@ func judge(disks []Disk, keys luks.Ring, add func(code, what, advice string)) {
 		}
 	}
 	if len(closed) > 0 {
-		add(daemons.DiskKeyMismatch, "no disk key that opens "+english.Names("disk", closed, len(closed)),
+		add(catalog.DiskKeyMismatch, "no disk key that opens "+english.Names("disk", closed, len(closed)),
 			`import the exported key with "pstorage disk-key import FILE" before a reboot`)
 	}
 	if len(old) > 0 {
-		add(daemons.DiskKeyRotation, "an unfinished disk key rotation on "+english.Names("disk", old, len(old)),
+		add(catalog.DiskKeyRotation, "an unfinished disk key rotation on "+english.Names("disk", old, len(old)),
 			`keep the older exports, and run "pstorage disk-key rotate" on the host`)
 	}
 }

@@ -9,11 +9,8 @@ import (
 	"os/exec"
 	"path/filepath"
 	"regexp"
-	"slices"
 	"strings"
 	"testing"
-
-	"pstorage/meta/monitoring/events"
 )
 
 const (
@@ -91,17 +88,6 @@ func TestEachAlertHasItsSectionInTheRunbook(t *testing.T) {
 	for _, name := range matches("`(Pstorage\\w+)`", runbook+read(t, metricsPage)) {
 		if rules[name] == "" {
 			t.Errorf("there is no alert %s", name)
-		}
-	}
-}
-
-func TestAlertsNameConditionsThatExist(t *testing.T) {
-	t.Parallel()
-	for _, list := range matches(`condition[=!]~?"([^"]+)"`, read(t, alertsFile)) {
-		for code := range strings.SplitSeq(list, "|") {
-			if !slices.ContainsFunc(events.Kinds, func(k events.Kind) bool { return k.Code == code }) {
-				t.Errorf("there is no condition %s", code)
-			}
 		}
 	}
 }

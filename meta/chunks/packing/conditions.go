@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"strings"
 
+	"pstorage/internal/catalog"
 	"pstorage/internal/english"
 	"pstorage/meta/fsm"
 	"pstorage/meta/monitoring/health"
@@ -19,7 +20,7 @@ func (e *Engine) Conditions(v *fsm.View, add func(health.Condition)) {
 		}
 	}
 	if searched := e.keeper.conditions(about); v.Packs().Usage(0).Packs > 0 && (!searched || e.auditor.overlaps() == nil) {
-		add(health.Condition{Code: "leader-changed", Severity: health.Unknown, Planned: true, What: "the new leader has not checked the packs yet"})
+		add(health.Condition{Code: catalog.LeaderChanged, Planned: true, What: "the new leader has not checked the packs yet"})
 	}
 	e.converter.conditions(v, about)
 	for file, o := range e.auditor.overlaps() {
@@ -35,7 +36,7 @@ func (k *keeper) conditions(about func(uint64, health.Condition)) (searched bool
 		about(file, h.condition())
 	}
 	for file := range pinned {
-		about(file, health.Condition{Code: "packing-stalled", Severity: health.Warning,
+		about(file, health.Condition{Code: catalog.PackingStalled,
 			What:   "{has|have} shards of lost data that cannot be moved off a chunk server that is being removed",
 			Advice: `run "pstorage recover-packed VOLUME", or overwrite the lost blocks`})
 	}
@@ -44,20 +45,19 @@ func (k *keeper) conditions(about func(uint64, health.Condition)) (searched bool
 
 func (c *converter) conditions(v *fsm.View, about func(uint64, health.Condition)) {
 	for file, why := range c.obstacles() {
-		about(file, health.Condition{Code: "packing-stalled", Severity: health.Warning, What: "{is|are} not being converted: " + why,
-			Advice: "start or add chunk servers, free space, or change the attributes encoding and compression"})
+		about(file, health.Condition{Code: catalog.PackingStalled, What: "{is|are} not being converted: " + why})
 	}
 	for _, file := range v.Packs().Files() {
 		u := v.Packs().Usage(file)
 		if why := c.restoreObstacle(file, u); why != "" {
 			for _, volume := range v.Dependents(file) {
-				about(volume, health.Condition{Code: "packing-stalled", Severity: health.Warning, What: "cannot be opened, because " + why,
+				about(volume, health.Condition{Code: catalog.PackingStalled, What: "cannot be opened, because " + why,
 					Advice: `start the chunk servers or free space on them, or cancel the recovery with "pstorage acknowledge-loss"`})
 			}
 		}
 		if u.Uncertain > 0 {
 			for _, volume := range v.Dependents(file) {
-				about(volume, health.Condition{Code: "recovery-uncertain", Severity: health.Blocked, Advice: uncertainAdvice,
+				about(volume, health.Condition{Code: catalog.RecoveryUncertain,
 					What: "{is|are} kept closed, because the recovered metadata cannot tell whether recover-packed has restored older data"})
 			}
 		}
@@ -65,7 +65,7 @@ func (c *converter) conditions(v *fsm.View, about func(uint64, health.Condition)
 			continue
 		}
 		if have, want := int(c.paritiesOf(v, file).least()), v.Policy(file, v.Node(file)).Survives(); have < want {
-			about(file, health.Condition{Code: "encoding-weaker", Severity: health.Degraded, Planned: true,
+			about(file, health.Condition{Code: catalog.EncodingWeaker, Planned: true,
 				What: fmt.Sprintf("{has|have} packed data that survives %s instead of %d until it is converted", english.Count(have, "failure"), want)})
 		}
 	}
@@ -86,18 +86,18 @@ func (c *converter) obstacles() map[uint64]string {
 
 func (h redundancy) condition() health.Condition {
 	if h.spare < 0 {
-		c := health.Condition{Code: "shards-unavailable", Severity: health.Failure, What: "{has|have} packed data of which too few shards are available",
+		c := health.Condition{Code: catalog.ShardsUnavailable, What: "{has|have} packed data of which too few shards are available",
 			Advice: "check the disks with hard errors in get-event, and the free space. Blocks that cannot be repaired will be marked as lost"}
 		if h.down {
-			c.Advice = "start or reconnect the chunk servers that are down, or remove permanently lost servers with rm-cs -f"
+			c.Advice = `start or reconnect the chunk servers that are down, or give up permanently lost servers with "pstorage rm-cs -f ID"`
 		}
 		return c
 	}
-	return health.Condition{Code: "shards-missing", Severity: health.Degraded, What: "{lacks|lack} shards of packed data, which survives " + further(h.spare)}
+	return health.Condition{Code: catalog.ShardsMissing, What: "{lacks|lack} shards of packed data, which survives " + further(h.spare)}
 }
 
 func (o overlap) condition() health.Condition {
-	return health.Condition{Code: "domain-shared", Severity: health.Degraded,
+	return health.Condition{Code: catalog.DomainShared,
 		What: fmt.Sprintf("{has|have} chunks with several replicas or shards in one %s, as on chunk servers %d and %d. They survive %s",
 			o.domain, o.servers[0], o.servers[1], further(o.survives)),
 		Advice: fmt.Sprintf("wait until they are moved apart. If no other %s has space for them, add one", o.domain)}

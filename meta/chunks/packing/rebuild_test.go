@@ -36,7 +36,7 @@ func TestDamagedShardsCountAsReadableUntilAReadFails(t *testing.T) {
 		{repair{spare: 1, patchy: true}, true, "shards-missing", ""},
 	} {
 		got := redundancy{}.add(c.pack, c.failed).add(repair{spare: 1, down: true}, false).condition()
-		if got.Code != c.code || !strings.HasPrefix(got.Advice, c.advice) {
+		if got.Code.String() != c.code || !strings.HasPrefix(got.Advice, c.advice) {
 			t.Errorf("%+v: %+v", c, got)
 		}
 	}

@@ -9,6 +9,7 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
+	"pstorage/internal/catalog"
 	"pstorage/meta/fsm"
 	"pstorage/meta/packpb"
 )
@@ -84,7 +85,7 @@ func (e *Engine) AdmitOpen(volume uint64) error {
 	})
 }
 
-const uncertainAdvice = `run "pstorage recover-packed", or accept the data as it is with "pstorage acknowledge-loss"`
+var uncertainAdvice = catalog.RecoveryUncertain.Row().Remedy
 
 // isClosed reports whether no write to a file can be in flight.
 func isClosed(v *fsm.View, file uint64) bool { return (&fsm.File{Node: v.Node(file)}).Idle() }

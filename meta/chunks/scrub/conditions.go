@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"strings"
 
+	"pstorage/internal/catalog"
 	"pstorage/internal/english"
 	"pstorage/meta/config"
 	"pstorage/meta/fsm"
@@ -36,10 +37,9 @@ func diverged(v *fsm.View, add func(health.Condition)) {
 		if len(d.Blocks) > 0 {
 			block = d.Blocks[0].Number
 		}
-		add(health.Condition{Code: "replicas-diverged", Severity: health.Degraded, Kind: health.Volume, Object: strings.TrimPrefix(v.Path(volume), "/"),
+		add(health.Condition{Code: catalog.ReplicasDiverged, Kind: health.Volume, Object: strings.TrimPrefix(v.Path(volume), "/"),
 			What: fmt.Sprintf("{has|have} replicas that diverged, starting at offset %d. Reads may return outdated data",
-				chunkOffset(v, d.Chunk)+uint64(block)*scrubpb.BlockSize),
-			Advice: `run "pstorage divergence list", and choose the versions to keep`})
+				chunkOffset(v, d.Chunk)+uint64(block)*scrubpb.BlockSize)})
 	}
 }
 
@@ -53,9 +53,8 @@ func overdue(v *fsm.View, add func(health.Condition)) {
 	if upgrading || countChunks(v) == 0 || since(v, cmp.Or(state.Completed, state.FirstStarted)) <= period {
 		return
 	}
-	c := health.Condition{Code: "scrub-overdue", Severity: health.Warning,
-		What:   "scrubbing is overdue: no scrub has checked all data in the last " + english.Count(int(period/day), "day"),
-		Advice: `check "pstorage scrub --status", and run "pstorage scrub" or raise mds.wd.verify_rate`}
+	c := health.Condition{Code: catalog.ScrubOverdue,
+		What: "scrubbing is overdue: no scrub has checked all data in the last " + english.Count(int(period/day), "day")}
 	if config.Parse(v.Config()).VerifyChunks == 0 {
 		c.Advice = `run "pstorage scrub", or enable automatic scrubs with mds.wd.verify_chunks`
 	}

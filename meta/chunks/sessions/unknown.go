@@ -7,12 +7,12 @@ import (
 	"sync"
 	"time"
 
+	"pstorage/internal/catalog"
 	"pstorage/meta/metapb"
 )
 
 // UnknownAdvice says what to do about an UnknownServer.
-const UnknownAdvice = "keep the directory, which may have the only replicas of some data, stop writing to the volumes, " +
-	"and repeat mds-recover on the current metadata while the server runs"
+var UnknownAdvice = catalog.ChunkServerUnknown.Row().Remedy
 
 // maxUnknown bounds the unknown servers that the leader remembers.
 const maxUnknown = 1000

@@ -12,6 +12,7 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
+	"pstorage/internal/catalog"
 	"pstorage/meta/fsm"
 	"pstorage/meta/monitoring/health"
 	"pstorage/meta/scrubpb"
@@ -109,13 +110,12 @@ func (t *Tracker) Conditions(v *fsm.View, add func(health.Condition)) {
 		if d := s.volumes[id]; d.alarms && v.Node(id) != nil {
 			about(id, d.condition(v.Packs().Recoverable(id)))
 		} else if d.uncounted {
-			about(id, health.Condition{Code: "loss-search", Severity: health.Warning, Doubt: true, What: "{is|are} being checked for lost blocks"})
+			about(id, health.Condition{Code: catalog.LossSearch, Doubt: true, What: "{is|are} being checked for lost blocks"})
 		}
 	}
 	if _, running := v.LostChunks().Search(); running {
-		add(health.Condition{Code: "loss-search", Severity: health.Warning, Doubt: true,
-			What:   "all chunks are being checked for lost blocks that the metadata has no record of",
-			Advice: "wait, and start or upgrade any chunk servers that are down or older than 0.5"})
+		add(health.Condition{Code: catalog.LossSearch, Doubt: true,
+			What: "all chunks are being checked for lost blocks that the metadata has no record of"})
 	}
 	suspect := func(volumes []uint64, c health.Condition) {
 		for _, id := range volumes[:min(len(volumes), maxReported)] {
@@ -124,13 +124,12 @@ func (t *Tracker) Conditions(v *fsm.View, add func(health.Condition)) {
 			}
 		}
 	}
-	const check = `check the guest's file systems and databases, and then run "pstorage acknowledge-loss"`
-	suspect(v.LostWrites().Files(), health.Condition{Code: "writes-lost", Severity: health.Warning, Advice: check,
+	suspect(v.LostWrites().Files(), health.Condition{Code: catalog.WritesLost,
 		What: "{is|are} possibly missing writes that were not flushed, because no replica is known to have kept them. " +
 			"After the loss of a chunk server's journal or directory, flushed ones may be missing too"})
-	suspect(v.LostWrites().Torn(), health.Condition{Code: "torn-blocks-kept", Severity: health.Warning, Advice: check,
+	suspect(v.LostWrites().Torn(), health.Condition{Code: catalog.TornBlocksKept,
 		What: "{has|have} blocks that failed their checksums after a crash. They were kept as interrupted writes, but may be corrupt"})
-	suspect(v.LostWrites().Unrecorded(), health.Condition{Code: "chunks-unrecorded", Severity: health.Failure,
+	suspect(v.LostWrites().Unrecorded(), health.Condition{Code: catalog.ChunksUnrecorded,
 		What:   "{has|have} lost chunks of which mds-recover found only shards. Access is refused, because they would read as zeros or old data",
 		Advice: "start any chunk server that stat does not list; if there is none, restore the data from a backup" + orAccept})
 }
@@ -147,7 +146,7 @@ func CheckRecorded(v *fsm.View, file uint64) error {
 }
 
 func (d damage) condition(recoverable bool) health.Condition {
-	c := health.Condition{Code: "blocks-lost", Severity: health.Failure,
+	c := health.Condition{Code: catalog.BlocksLost,
 		What:   "{has|have} lost data. Reads of the lost blocks fail until they are overwritten",
 		Advice: "restore the data from a backup" + orAccept}
 	if !d.current {

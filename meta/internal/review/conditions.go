@@ -8,15 +8,13 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 
+	"pstorage/internal/catalog"
 	"pstorage/meta/chunks/sessions"
 	"pstorage/meta/fsm"
 	"pstorage/meta/fsm/fsmpb"
 	"pstorage/meta/metapb"
 	"pstorage/meta/monitoring/health"
 )
-
-// DoubtfulCode is the code of the condition of a doubtful volume.
-const DoubtfulCode = "volume-doubtful"
 
 const (
 	// maxReported bounds the volumes in the conditions and metrics, which are computed every second.
@@ -98,7 +96,7 @@ func doubtful(v *fsm.View, limit int) (list []*metapb.ReviewReply_Volume, more b
 }
 
 func condition(d *metapb.ReviewReply_Volume) health.Condition {
-	c := health.Condition{Code: DoubtfulCode, Severity: health.Warning, Kind: health.Volume, Object: strings.TrimPrefix(d.Path, "/"),
+	c := health.Condition{Code: catalog.VolumeDoubtful, Severity: health.Warning, Kind: health.Volume, Object: strings.TrimPrefix(d.Path, "/"),
 		What: d.Doubt, Advice: advice}
 	if d.Changed {
 		c.Severity = health.Degraded
@@ -118,9 +116,8 @@ func Conditions(v *fsm.View, add func(health.Condition)) {
 	if !fsm.ReviewOf(v).Pending() {
 		return
 	}
-	add(health.Condition{Code: "recovery-unaccepted", Severity: health.Warning,
-		What:   "the result of mds-recover has not been accepted. Until then, no space is freed, and mirrors and rebalancing are paused",
-		Advice: `check the doubtful volumes, and then run "pstorage accept-recovery"`})
+	add(health.Condition{Code: catalog.RecoveryUnaccepted, Severity: health.Warning,
+		What: "the result of mds-recover has not been accepted. Until then, no space is freed, and mirrors and rebalancing are paused"})
 	list, more := doubtful(v, maxReported)
 	for _, d := range list {
 		c := condition(d)
@@ -135,8 +132,8 @@ func Conditions(v *fsm.View, add func(health.Condition)) {
 func UnknownServers(r *sessions.Registry) health.Source {
 	return func(_ *fsm.View, add func(health.Condition)) {
 		for _, s := range r.Unknown() {
-			add(health.Condition{Code: "chunk-server-unknown", Severity: health.Degraded, Kind: health.ChunkServer, Object: fmt.Sprint(s.ID),
-				Host: s.Host, Since: s.Since, Advice: sessions.UnknownAdvice,
+			add(health.Condition{Code: catalog.ChunkServerUnknown, Severity: health.Degraded, Kind: health.ChunkServer, Object: fmt.Sprint(s.ID),
+				Host: s.Host, Since: s.Since,
 				What: "{is|are} unknown to the recovered metadata, and cannot connect. Volumes may be missing or outdated"})
 		}
 	}
@@ -147,13 +144,13 @@ func SpaceAdvice(v *fsm.View) string {
 	if fsm.ReviewOf(v).Pending() {
 		return `add chunk servers, or check the doubtful volumes and run "pstorage accept-recovery" so that deletions free space again`
 	}
-	return `add chunk servers, or delete volumes or snapshots ("pstorage disk add", "rm", "snapshot delete")`
+	return catalog.RoomScarce.Row().Remedy
 }
 
 // Complete adds the doubt to the conditions of a volume that Conditions has left out.
 func Complete(v *fsm.View, path string, own health.List) health.List {
 	review := fsm.ReviewOf(v)
-	if !review.Pending() || slices.ContainsFunc(own, func(c health.Condition) bool { return c.Code == DoubtfulCode }) {
+	if !review.Pending() || slices.ContainsFunc(own, func(c health.Condition) bool { return c.Code == catalog.VolumeDoubtful }) {
 		return own
 	}
 	if f, err := v.Lookup(path); err != nil || !review.Covers(f.ID, f.Node) {

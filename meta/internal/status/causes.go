@@ -9,6 +9,7 @@ import (
 	"strings"
 	"time"
 
+	"pstorage/internal/catalog"
 	"pstorage/internal/english"
 	"pstorage/meta/config"
 	"pstorage/meta/fsm"
@@ -18,25 +19,24 @@ import (
 // Codes of conditions: those that report a missing daemon, and those that follow from a missing
 // chunk server without affecting clients.
 var (
-	absences     = []string{"chunk-server-down", "chunk-server-offline", "metadata-server-down", "ha-node-silent"}
-	consequences = []string{"chunks-degraded", "shards-missing", "placement"}
+	absences     = []catalog.Code{catalog.ChunkServerDown, catalog.ChunkServerOffline, catalog.MetadataServerDown, catalog.HANodeSilent}
+	consequences = []catalog.Code{catalog.ChunksDegraded, catalog.ShardsMissing, catalog.Placement}
 )
-
-// isDown starts the description of a missing server, unless it was stopped on purpose.
-const isDown = "{is|are} down"
 
 // Explainer finds the root causes of health conditions.
 type Explainer struct {
 	Stopped func(kind, object string) bool // whether an administrator stopped the server
 	Answers func(host string) bool         // whether the host still responds
+
+	surveyor *surveyor // set by NewMonitor
 }
 
 // subject identifies a server.
 type subject struct{ kind, object string }
 
 // Explain relates the conditions to each other, so that each cause is reported once. It marks the
-// results of planned stops, adds the hosts whose daemons are all missing, and links consequences to
-// their root causes.
+// results of planned stops, adds the hosts whose daemons are all missing, blames failed disks for
+// their servers, and links consequences to their root causes.
 func (e Explainer) Explain(v *fsm.View, all health.List) health.List {
 	var absent []*health.Condition
 	for i := range all {
@@ -48,6 +48,7 @@ func (e Explainer) Explain(v *fsm.View, all health.List) health.List {
 	e.markPlanned(all, absent, maintained)
 	hosts := e.deadHosts(v, absent)
 	blameMaintenance(absent, hosts, maintained)
+	e.blameDisks(v, all, absent)
 	linkCauses(all, absent)
 	addOutlook(all, absent, maintained, fsm.Shutdown(v).GetServers(), config.Parse(v.Config()).OfflineAfter)
 	return append(all, hosts...)
@@ -59,8 +60,8 @@ func (e Explainer) markPlanned(all health.List, absent []*health.Condition, main
 	stopped, crashed := 0, 0
 	for _, c := range absent {
 		intended := maintained[subject{c.Kind, c.Object}] != "" || e.Stopped(c.Kind, c.Object)
-		if c.Kind != health.Host && c.Code != "chunk-server-offline" && intended {
-			c.Planned, c.What = true, strings.Replace(c.What, isDown, "{is|are} stopped", 1)
+		if c.Kind != health.Host && c.Code != catalog.ChunkServerOffline && intended {
+			c.Planned, c.What = true, "{is|are} stopped"
 		}
 		if c.Kind == health.ChunkServer && c.Planned {
 			stopped++
@@ -101,7 +102,7 @@ func blameMaintenance(absent []*health.Condition, hosts health.List, maintained 
 	}
 	for _, c := range all {
 		if name := maintained[subject{c.Kind, c.Object}]; name != "" && c.Planned {
-			c.Cause = health.Identity{Code: "host-maintenance", Kind: health.Host, Object: name}
+			c.Cause = health.Identity{Code: catalog.HostMaintenance, Kind: health.Host, Object: name}
 		}
 	}
 }
@@ -119,7 +120,7 @@ func linkCauses(all health.List, absent []*health.Condition) {
 		roots[health.Identity{Kind: c.Kind, Object: c.Object}] = cmp.Or(c.Cause, c.Identity())
 	}
 	for i := range all {
-		if c := &all[i]; c.Cause.Code == "" {
+		if c := &all[i]; c.Cause.Code == (catalog.Code{}) {
 			c.Cause = roots[c.Cause]
 		}
 	}
@@ -131,11 +132,11 @@ func addOutlook(all health.List, absent []*health.Condition, maintained map[subj
 	var affected, stuck, suspended, paused bool
 	for _, c := range all {
 		switch c.Code {
-		case "chunks-degraded", "chunks-blocked":
-			affected, stuck = affected || c.Cause.Code != "", stuck || c.Stuck
-		case "chunks-offline", "recovery-stopped":
+		case catalog.ChunksDegraded, catalog.ChunksBlocked:
+			affected, stuck = affected || c.Cause != (health.Identity{}), stuck || c.Stuck
+		case catalog.ChunksOffline, catalog.RecoveryStopped:
 			suspended = true
-		case rebuildPausedCode:
+		case catalog.RebuildPaused:
 			paused = true
 		}
 	}
@@ -143,17 +144,17 @@ func addOutlook(all health.List, absent []*health.Condition, maintained map[subj
 		switch {
 		case c.Kind != health.ChunkServer || !affected || suspended:
 		case stuck:
-			c.What += ". Too few chunk servers are available to rebuild the missing replicas"
-		case c.Code == "chunk-server-offline" && paused:
-			c.What += ". " + rebuildPaused
-		case c.Code == "chunk-server-offline":
-			c.What += ". The missing replicas are being rebuilt"
+			c.Outlook = "Too few chunk servers are available to rebuild the missing replicas"
+		case c.Code == catalog.ChunkServerOffline && paused:
+			c.Outlook = rebuildPaused
+		case c.Code == catalog.ChunkServerOffline:
+			c.Outlook = "The missing replicas are being rebuilt"
 		case maintained[subject{c.Kind, c.Object}] != "", slices.ContainsFunc(booting, func(id uint32) bool { return number(id) == c.Object }):
-			c.What += ". The rebuild is postponed, except for chunks at their last replica"
+			c.Outlook = "The rebuild is postponed, except for chunks at their last replica"
 		default:
 			// Whole minutes keep servers that failed together in one message.
 			left := max(time.Until(c.Since.Add(rebuildAfter)), time.Second)
-			c.What += fmt.Sprintf(". A rebuild of the missing replicas starts within %d min", (left+time.Minute-1)/time.Minute)
+			c.Outlook = fmt.Sprintf("A rebuild of the missing replicas starts within %d min", (left+time.Minute-1)/time.Minute)
 		}
 	}
 }
@@ -185,10 +186,10 @@ func (e Explainer) deadHosts(v *fsm.View, absent []*health.Condition) (out healt
 }
 
 func deadHost(name string, missing []*health.Condition) health.Condition {
-	h := health.Condition{Code: "host-down", Severity: health.Degraded, Kind: health.Host, Object: name, Planned: true}
+	h := health.Condition{Code: catalog.HostDown, Kind: health.Host, Object: name, Planned: true}
 	objects := map[string][]string{}
 	for _, c := range missing {
-		c.Cause, c.Follows = h.Identity(), c.Code != "chunk-server-offline" // the start of a rebuild is an event of its own
+		c.Cause, c.Follows = h.Identity(), c.Code != catalog.ChunkServerOffline // the start of a rebuild is an event of its own
 		h.Planned = h.Planned && c.Planned
 		if h.Since.IsZero() || !c.Since.IsZero() && c.Since.Before(h.Since) {
 			h.Since = c.Since
@@ -205,11 +206,11 @@ func deadHost(name string, missing []*health.Condition) health.Condition {
 		parts = append(parts, "targetd")
 	}
 	h.What = fmt.Sprintf("{is|are} down (%s)", strings.Join(parts, "; "))
-	h.Advice = "check the host's power and network"
+	h.Advice = `check the host's power and network. If the host is permanently lost, run "pstorage host remove ` + withoutForms.Replace(name) + `"`
 	if h.Planned {
 		h.What, h.Advice = fmt.Sprintf("all daemons were stopped (%s)", strings.Join(parts, "; ")), "start the daemons again"
 	}
-	return h
+	return h.WithDefaults()
 }
 
 // machines returns the names of the machines on which the servers have run last. That of a metadata

@@ -79,7 +79,7 @@ func (ch Gauges) Health(now health.List) {
 	type labels struct{ code, severity string }
 	counts, since := map[labels]int{}, map[labels]time.Time{}
 	for _, c := range now {
-		k := labels{c.Code, health.Word(c.Severity)}
+		k := labels{c.Code.String(), health.Word(c.Severity)}
 		if counts[k]++; counts[k] == 1 || c.Since.Before(since[k]) {
 			since[k] = c.Since
 		}

@@ -8,6 +8,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"pstorage/internal/catalog"
 	"pstorage/meta/chunks/recovery"
 	"pstorage/meta/fsm"
 	"pstorage/meta/fsm/fsmpb"
@@ -67,6 +68,7 @@ type Monitor struct {
 func NewMonitor(leader Leader, checks Checks, causes Explainer) *Monitor {
 	m := &Monitor{Checks: checks, Space: Space{checks.Sessions}, leader: leader, health: health.NewBoard()}
 	m.surveyor = surveyor{leader: leader, sessions: checks.Sessions, waiting: &m.Clients.waiting}
+	causes.surveyor = &m.surveyor
 	m.health.Explain(causes.Explain)
 	return m
 }
@@ -126,7 +128,7 @@ func (h *volumeHealth) get(v *fsm.View, board *health.Board) *volumeConditions {
 	start, all := time.Now(), board.Look(v)
 	c := &volumeConditions{of: all.Of(health.Volume), unknown: unknownToAll(all), review: fsm.ReviewOf(v).ID(), losses: v.LostChunks().Revision()}
 	lifetime := time.Since(start) * surveyShare
-	elected := slices.ContainsFunc(all, func(c health.Condition) bool { return c.Code == "leader-changed" })
+	elected := slices.ContainsFunc(all, func(c health.Condition) bool { return c.Code == catalog.LeaderChanged })
 	if c.unknown == nil && !elected { // otherwise a volume would stay unknown after the cluster is healthy
 		lifetime = max(lifetime, surveyInterval)
 	}
@@ -148,7 +150,7 @@ func (m *Monitor) Conditions(v *fsm.View, path string) health.List {
 // unknownToAll returns a condition that leaves the health of every volume unknown, or nil.
 func unknownToAll(all health.List) health.List {
 	for _, c := range all {
-		if c.Kind != health.Volume && (c.Severity == health.Unknown || c.Doubt || c.Code == recoveredCode) {
+		if c.Kind != health.Volume && (c.Severity == health.Unknown || c.Doubt || c.Code == catalog.MetadataRecovered) {
 			c.Severity = health.Unknown
 			return health.List{c}
 		}

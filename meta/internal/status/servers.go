@@ -6,6 +6,7 @@ import (
 	"strings"
 	"time"
 
+	"pstorage/internal/catalog"
 	"pstorage/meta/chunks/sessions"
 	"pstorage/meta/chunks/topology"
 	"pstorage/meta/config"
@@ -21,6 +22,8 @@ type Checks struct {
 	Servers  func(*fsm.View) []*metapb.Server // lists the chunk servers
 	Metadata func() []*metapb.Mds             // lists the metadata servers
 	Settings func(*fsm.View) config.Settings
+	// Disk names the disk on which a chunk server has its "chunks" or its "journal"; empty: unknown.
+	Disk func(server uint32, use string) string
 }
 
 // UnreachableServers reports chunk servers that have not attached to this leader yet. They need a
@@ -28,7 +31,7 @@ type Checks struct {
 func (k *Checks) UnreachableServers(v *fsm.View, add func(health.Condition)) {
 	for _, s := range v.Servers() {
 		if !s.Dropped && k.Sessions.MayComeBack(s.Id) {
-			add(health.Condition{Code: "leader-changed", Severity: health.Unknown, Kind: health.ChunkServer, Object: number(s.Id), Since: k.Sessions.DownSince(s.Id),
+			add(health.Condition{Code: catalog.LeaderChanged, Kind: health.ChunkServer, Object: number(s.Id), Since: k.Sessions.DownSince(s.Id),
 				What: "{has|have} not yet reconnected after a change of the metadata leader. The cluster's health will be known in a few seconds"})
 		}
 	}
@@ -37,33 +40,26 @@ func (k *Checks) UnreachableServers(v *fsm.View, add func(health.Condition)) {
 // ChunkServers reports chunk servers that are missing or failing.
 func (k *Checks) ChunkServers(v *fsm.View, add func(health.Condition)) {
 	for _, s := range k.Servers(v) {
-		c := health.Condition{Severity: health.Degraded, Kind: health.ChunkServer, Object: number(s.Id), Host: topology.HostName(s.Host, s.Machine)}
+		c := health.Condition{Kind: health.ChunkServer, Object: number(s.Id), Host: topology.HostName(s.Host, s.Machine)}
 		switch {
 		case s.State == metapb.Server_DROPPED, k.Sessions.MayComeBack(s.Id):
 			continue
 		case s.State != metapb.Server_ACTIVE && v.Server(s.Id).Incarnation == 0:
-			c.Code, c.What, c.Advice = "chunk-server-unused", "{was|were} created but never started", "start the chunk server{|s} with "+
-				"csd, or remove {it|them} with rm-cs"
+			c.Code, c.What = catalog.ChunkServerUnused, "{was|were} created but never started"
 			c.Planned = true
 		case s.Replay != nil:
 			c.Planned = true
-			c.Code, c.What, c.Since = "chunk-server-replaying",
+			c.Code, c.What, c.Since = catalog.ChunkServerReplaying,
 				"{is|are} replaying the write journal and will serve requests afterward (stat shows the progress)", k.Sessions.DownSince(s.Id)
 		case s.State == metapb.Server_INACTIVE:
-			c.Code, c.What, c.Since = "chunk-server-down", isDown, k.Sessions.DownSince(s.Id)
-			c.Advice = "start the chunk server{|s}, or check the host's network"
+			c.Code, c.What, c.Since = catalog.ChunkServerDown, "{is|are} down", k.Sessions.DownSince(s.Id)
 		case s.State == metapb.Server_OFFLINE:
-			c.Code, c.What, c.Since = "chunk-server-offline", "{is|are} offline", k.Sessions.DownSince(s.Id)
-			c.Advice = "start the chunk server{|s}, or remove permanently lost servers with rm-cs -f"
+			c.Code, c.What, c.Since = catalog.ChunkServerOffline, "{is|are} offline", k.Sessions.DownSince(s.Id)
 		case k.unanswering(s.Id, &c):
 		case s.Failing:
-			c.Code, c.What = "chunk-server-failing", "{has|have} a failing disk or write journal. Replicas are being moved to other chunk servers"
-			c.Advice = "check the log for the failed device, replace the device, and restart the chunk server{|s}"
+			c.Code, c.What = catalog.ChunkServerFailing, "{has|have} a failing disk or write journal. Replicas are being moved to other chunk servers"
 		default:
 			continue
-		}
-		if k.Sessions.DiskFault(s.Id) != nil {
-			c.Advice = "" // DiskFaults has the right one
 		}
 		add(c)
 	}
@@ -71,9 +67,8 @@ func (k *Checks) ChunkServers(v *fsm.View, add func(health.Condition)) {
 		if client == sessions.Here { // then all are slow: that is no host's fault
 			continue
 		}
-		add(health.Condition{Code: "client-unreachable", Severity: health.Degraded, Kind: health.Host, Object: client,
-			What:   "{gets|get} no response from chunk servers that are sending heartbeats: " + Numbers(servers),
-			Advice: "check the load and the network of the host, and the disks of these chunk servers"})
+		add(health.Condition{Code: catalog.ClientUnreachable, Kind: health.Host, Object: client,
+			What: "{gets|get} no response from chunk servers that are sending heartbeats: " + Numbers(servers)})
 	}
 }
 
@@ -87,9 +82,7 @@ func (k *Checks) unanswering(server uint32, c *health.Condition) bool {
 	if !known || time.Since(h.Until) > probation {
 		return false
 	}
-	c.Code, c.Since = "chunk-server-unanswering", h.Since
-	c.Advice = "check the disk's latency and free space, the host's load, and the network. A restarted chunk server is used " +
-		"again immediately"
+	c.Code, c.Since = catalog.ChunkServerUnanswering, h.Since
 	if k.Sessions.Held(server) {
 		c.What = fmt.Sprintf("{sends|send} heartbeats but did not respond to %s in time. No new replicas are placed there until %s",
 			h.Client, h.Until.Format(time.TimeOnly))
@@ -106,11 +99,10 @@ func (k *Checks) MetadataServers(_ *fsm.View, add func(health.Condition)) {
 		if m.State != metapb.Mds_UNAVAIL {
 			continue
 		}
-		c := health.Condition{Code: "metadata-server-down", Severity: health.Degraded, Kind: health.MetadataServer, Object: strconv.FormatUint(m.Id, 10),
-			What:   isDown + ". The cluster stops if it loses quorum",
-			Advice: "start the metadata server{|s}, or remove permanently lost servers with rm-mds and create new ones"}
+		c := health.Condition{Code: catalog.MetadataServerDown, Kind: health.MetadataServer, Object: strconv.FormatUint(m.Id, 10),
+			What: "{is|are} down", Outlook: "The cluster stops if it loses quorum"}
 		if !m.Votes() {
-			c.Severity, c.What = health.Warning, isDown+". A standby has no vote, so the quorum is not affected"
+			c.Severity, c.Outlook = health.Warning, "A standby has no vote, so the quorum is not affected"
 		}
 		add(c)
 	}

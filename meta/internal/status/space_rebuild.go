@@ -6,6 +6,7 @@ import (
 	"sync"
 	"time"
 
+	"pstorage/internal/catalog"
 	"pstorage/meta/chunks/balance"
 	"pstorage/meta/chunks/placement"
 	"pstorage/meta/chunks/topology"
@@ -18,7 +19,6 @@ import (
 )
 
 const (
-	rebuildSpaceCode = "rebuild-no-space"
 	// rebuildSpaceDelay is how long space must be short before the warning begins.
 	rebuildSpaceDelay = 10 * time.Minute
 	// The warning ends when the rebuild would fit without 1/rebuildSpaceMargin of the free space.
@@ -37,7 +37,7 @@ type rebuildSpace struct {
 func (r *rebuildSpace) recall(v *fsm.View) error {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	r.warning = slices.ContainsFunc(v.StandingConditions(), func(s *fsmpb.StandingCondition) bool { return s.Code == rebuildSpaceCode })
+	r.warning = slices.ContainsFunc(v.StandingConditions(), func(s *fsmpb.StandingCondition) bool { return s.Code == catalog.RebuildNoSpace.String() })
 	return nil
 }
 
@@ -75,7 +75,7 @@ func (r *rebuildSpace) conditions(v *fsm.View, add func(health.Condition)) {
 		}
 		lost = unit + " " + worst.Name
 	}
-	add(health.Condition{Code: rebuildSpaceCode, Severity: health.Warning,
+	add(health.Condition{Code: catalog.RebuildNoSpace,
 		What:   fmt.Sprintf("if %s failed, the other %ss would have too little free space to rebuild its replicas", lost, unit),
 		Advice: review.SpaceAdvice(v)})
 }

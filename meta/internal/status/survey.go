@@ -5,6 +5,7 @@ import (
 	"sync"
 	"time"
 
+	"pstorage/internal/catalog"
 	"pstorage/meta/chunks/sessions"
 	"pstorage/meta/fsm"
 	"pstorage/meta/fsm/fsmpb"
@@ -64,7 +65,7 @@ type surveys struct {
 }
 
 // noSurvey stands in until the first survey of a large cluster has ended.
-var noSurvey = &survey{conditions: health.List{{Code: "leader-changed", Severity: health.Unknown,
+var noSurvey = &survey{conditions: health.List{{Code: catalog.LeaderChanged, Severity: health.Unknown,
 	What: "the metadata leader is checking the volumes. Their health will be known in a few seconds"}}}
 
 // surveyed returns the last survey if the cluster is large, else nil. It starts the next one when

@@ -7,6 +7,7 @@ import (
 	"slices"
 	"strings"
 
+	"pstorage/internal/catalog"
 	"pstorage/internal/english"
 	"pstorage/meta/chunks/sessions"
 	"pstorage/meta/config"
@@ -59,9 +60,8 @@ func (sv *surveyor) judgeVolumes(v *fsm.View, degraded map[uint64]Degradation, a
 		})
 	}
 	for _, id := range fsm.ClonesOfWeakerParents(v) {
-		j.add(health.Condition{Code: "parent-weaker", Severity: health.Degraded, Kind: health.Volume, Object: strings.TrimPrefix(v.Path(id), "/"),
-			What:   "{shares|share} data with a parent whose attributes specify less redundancy",
-			Advice: `run "pstorage flatten VOLUME", or give the parent the same replicas and failure domain`})
+		j.add(health.Condition{Code: catalog.ParentWeaker, Severity: health.Degraded, Kind: health.Volume, Object: strings.TrimPrefix(v.Path(id), "/"),
+			What: "{shares|share} data with a parent whose attributes specify less redundancy"})
 	}
 	for _, c := range gravest(found) {
 		add(c)
@@ -104,11 +104,11 @@ func (j *volumeJudge) lacksPlaces() (lacks bool) {
 // users reports the waiting requests of a volume's lease holder, or that the holder is unreachable.
 func (sv *surveyor) users(j *volumeJudge, id uint64, n *fsmpb.Node, offline bool) {
 	if since, waits := sv.waiting.since(id); waits {
-		j.report(health.Condition{Code: "no-room", Severity: health.Blocked, Since: since, Host: n.Holder.GetHost(),
+		j.report(health.Condition{Code: catalog.NoRoom, Severity: health.Blocked, Since: since, Host: n.Holder.GetHost(),
 			What: "{has|have} writes that are waiting for free space", Advice: review.SpaceAdvice(j.v)})
 	}
 	if since, awaited, waits := sv.waiting.stalled(id); waits {
-		c := health.Condition{Code: "requests-wait", Severity: health.Blocked, Since: since,
+		c := health.Condition{Code: catalog.RequestsWait, Severity: health.Blocked, Since: since,
 			What: "{has|have} stalled requests", Advice: "check the log of the front end on " + n.Holder.GetHost()}
 		if len(awaited) > 0 {
 			c.What, c.Cause = c.What+" that are waiting for "+serverNames(awaited), Awaiting(awaited[0])
@@ -118,12 +118,12 @@ func (sv *surveyor) users(j *volumeJudge, id uint64, n *fsmpb.Node, offline bool
 	switch renewed, lapsed := sv.leader.Lapsed(id, n); {
 	case n.Clean, lapsed && offline: // no front end can release an offline volume
 	case lapsed:
-		j.report(health.Condition{Code: "front-end-gone", Severity: health.Degraded, Since: renewed,
+		j.report(health.Condition{Code: catalog.FrontEndGone, Severity: health.Degraded, Since: renewed,
 			What: "{was|were} open when the front end on " + n.Holder.Host + " stopped responding. Any connected clients are waiting",
 			Advice: "start the front end if it is down and reconnect the clients, or open the volume{|s} on another host. " +
 				"The cluster stops waiting soon after the front end restarts, or else after " + english.Duration(config.Parse(j.v.Config()).TakeOverAfter)})
 	case !sv.leader.LeaseOver(id, n) && !sv.leader.Contacted(id, n):
-		j.report(health.Condition{Code: "leader-changed", Severity: health.Warning, Doubt: true,
+		j.report(health.Condition{Code: catalog.LeaderChanged, Severity: health.Warning, Doubt: true,
 			What: "{is|are} open in a front end that has not yet reconnected after a change of the metadata leader"})
 	}
 }
@@ -150,7 +150,7 @@ func (j *volumeJudge) report(c health.Condition) {
 	j.add(c)
 }
 
-const seeRecovery = "see docs/troubleshooting/recovery.md"
+var seeRecovery = "see " + catalog.ChunksOffline.Row().RunbookPath()
 
 // replicas reports the state of the volume's worst chunks, if any lack replicas.
 func (j *volumeJudge) replicas(n fsm.Counts, a Degradation) bool {
@@ -160,10 +160,10 @@ func (j *volumeJudge) replicas(n fsm.Counts, a Degradation) bool {
 	case a.lost > 0:
 		c = j.offlineChunks(a, j.stopped(down))
 	case n.Unwritable > 0:
-		c = j.lacking(down, health.Condition{Code: "chunks-blocked", Severity: health.Blocked,
+		c = j.lacking(down, health.Condition{Code: catalog.ChunksBlocked, Severity: health.Blocked,
 			What: fmt.Sprintf("{has|have} chunks with fewer than %d replicas, which blocks writes to them", j.policy.Min)})
 	case n.Degraded > 0:
-		c = j.lacking(down, health.Condition{Code: "chunks-degraded", Severity: health.Degraded,
+		c = j.lacking(down, health.Condition{Code: catalog.ChunksDegraded, Severity: health.Degraded,
 			What: fmt.Sprintf("{has|have} chunks with fewer than %d replicas", j.policy.Norm)})
 	default:
 		return false
@@ -186,7 +186,7 @@ func (j *volumeJudge) stopped(unusable []uint32) []uint32 {
 func (j *volumeJudge) reportClones(c health.Condition) {
 	c.Kind, c.What = health.Volume, "{depends|depend} on a parent with chunks that cannot be read"
 	if c.Severity != health.Failure { // clones do not write to their parent, so they are not blocked
-		c.Code, c.Severity, c.What = "chunks-degraded", health.Degraded, "{depends|depend} on a parent that is missing replicas"
+		c.Code, c.Severity, c.What = catalog.ChunksDegraded, health.Degraded, "{depends|depend} on a parent that is missing replicas"
 	}
 	for _, volume := range j.v.Dependents(j.file) {
 		if n := j.v.Node(volume); volume != j.v.VolumeOf(j.file) && n.GetTrash() == nil && n.GetDeleted() == 0 {
@@ -198,11 +198,11 @@ func (j *volumeJudge) reportClones(c health.Condition) {
 
 // offlineChunks describes chunks that no chunk server can serve.
 func (j *volumeJudge) offlineChunks(a Degradation, down []uint32) health.Condition {
-	c := health.Condition{Code: "chunks-offline", Severity: health.Failure, What: "{has|have} chunks that cannot be written or fully read. "}
+	c := health.Condition{Code: catalog.ChunksOffline, Severity: health.Failure, What: "{has|have} chunks that cannot be written or fully read. "}
 	switch {
 	case len(down) == 0:
 		c.What += "No running chunk server has a valid replica"
-		c.Advice = `check the disks. If one has failed permanently, "pstorage rm-cs -f" gives up its chunks, but first ` + seeRecovery
+		c.Advice = `check the disks. If one has failed permanently, "pstorage disk remove ID --lose-data" on its host gives up its chunks, but first ` + seeRecovery
 	case a.unverified > 0:
 		c.What += "The available replicas were being written during a crash, and wait for those on " + serverNames(down)
 		c.Advice = "start " + serverNames(down) + `, or continue now with "pstorage acknowledge-loss --continue VOLUME", which may lose `
@@ -215,7 +215,8 @@ func (j *volumeJudge) offlineChunks(a Degradation, down []uint32) health.Conditi
 		}
 	default:
 		c.What += "Valid replicas can remain only on " + serverNames(down)
-		c.Advice = "start " + serverNames(down) + `. If a server is permanently lost, "pstorage rm-cs -f" gives up its chunks, but first ` + seeRecovery
+		c.Advice = "start " + serverNames(down) + `. If a disk is permanently lost, "pstorage disk remove ID --lose-data" on its host gives up its chunks ` +
+			`("pstorage rm-cs -f ID" if the host is lost too), but first ` + seeRecovery
 	}
 	return c
 }
@@ -268,7 +269,7 @@ func (j *volumeJudge) newChunks(n fsm.Counts, size uint64) {
 	if short == nil || n.Chunks*j.policy.ChunkSize >= size {
 		return
 	}
-	c := health.Condition{Code: "placement", Severity: health.Degraded, Advice: short.Advice(), Cause: short.cause,
+	c := health.Condition{Code: catalog.Placement, Severity: health.Degraded, Advice: short.Advice(), Cause: short.cause,
 		What: fmt.Sprintf("%s, so new data gets %d of %d replicas", short, short.Have, j.policy.Norm)}
 	switch {
 	case short.Have < int(j.policy.Min):

@@ -41,7 +41,7 @@ func (s site) after(d time.Duration, want string) {
 	}
 	var have []string
 	for _, c := range status.Conditions {
-		if c.Code == budget.ExpiresCode || c.Code == budget.NearCode {
+		if c.Code == "credential-expires" || c.Code == "limit-near" {
 			have = append(have, strings.TrimSuffix(c.Summary, "."))
 		}
 	}

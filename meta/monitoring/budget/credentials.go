@@ -6,13 +6,11 @@ import (
 	"encoding/hex"
 	"time"
 
+	"pstorage/internal/catalog"
 	"pstorage/internal/expiry"
 	"pstorage/meta/fsm"
 	"pstorage/meta/monitoring/health"
 )
-
-// ExpiresCode is the code of the condition for every Credential.
-const ExpiresCode = "credential-expires"
 
 // notice is how long before its end a credential is reported, at most.
 const notice = 30 * 24 * time.Hour
@@ -31,7 +29,7 @@ func (c Credential) Report(add func(health.Condition)) {
 	if !expiry.Due(c.Start, c.End, now, notice) {
 		return
 	}
-	found := health.Condition{Code: ExpiresCode, Severity: health.Warning, Kind: c.Kind, Object: c.Object,
+	found := health.Condition{Code: catalog.CredentialExpires, Kind: c.Kind, Object: c.Object,
 		What: expiry.Describe(c.End, now), Advice: c.Remedy}
 	if c.Part != "" {
 		found.What = "{has|have} " + c.Part + " that " + found.What

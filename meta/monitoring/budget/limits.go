@@ -6,14 +6,12 @@ import (
 	"sync"
 	"time"
 
+	"pstorage/internal/catalog"
 	"pstorage/internal/expiry"
 	"pstorage/meta/fsm"
 	"pstorage/meta/fsm/fsmpb"
 	"pstorage/meta/monitoring/health"
 )
-
-// NearCode is the code of the condition for every limit of which 90% is used.
-const NearCode = "limit-near"
 
 // countInterval is how often records are counted.
 const countInterval = 30 * time.Second
@@ -46,7 +44,7 @@ func (l *Limits) Conditions(v *fsm.View, add func(health.Condition)) {
 // does not grow with the stored files.
 func count(v *fsm.View, now time.Time) (found []health.Condition) {
 	near := func(kind, object, what, advice string) {
-		found = append(found, health.Condition{Code: NearCode, Severity: health.Warning, Kind: kind, Object: object, What: what, Advice: advice})
+		found = append(found, health.Condition{Code: catalog.LimitNear, Kind: kind, Object: object, What: what, Advice: advice})
 	}
 	for _, b := range fsm.Budgets(v, now.Unix()) {
 		if expiry.Near(uint64(b.Used), uint64(b.Limit)) {

@@ -7,6 +7,7 @@ import (
 	"sync"
 	"time"
 
+	"pstorage/internal/catalog"
 	"pstorage/internal/expiry"
 	"pstorage/meta/fsm"
 	"pstorage/meta/monitoring/health"
@@ -48,7 +49,7 @@ func (t *tenants) count(v *fsm.View, now time.Time) (found []health.Condition) {
 	t.mu.Unlock()
 	for path, grew := range all {
 		if near := nearLimits(v, path); len(near) > 0 {
-			found = append(found, health.Condition{Code: NearCode, Severity: health.Warning, Kind: health.Limit,
+			found = append(found, health.Condition{Code: catalog.LimitNear, Kind: health.Limit,
 				Object: "tenant " + strings.TrimPrefix(path, "/"), What: "the tenant uses " + strings.Join(near, " and "),
 				Advice: "check the usage, and raise the limit if necessary (pstorage quota)"})
 		} else if now.Sub(grew) >= countInterval { // a later request may not have been applied yet

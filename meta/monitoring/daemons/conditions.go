@@ -7,6 +7,7 @@ import (
 	"slices"
 	"time"
 
+	"pstorage/internal/catalog"
 	"pstorage/meta/fsm"
 	"pstorage/meta/metapb"
 	"pstorage/meta/monitoring/health"
@@ -22,8 +23,6 @@ const (
 	slowerLink = 5
 	// fewestToCompare is how many hosts it takes to tell what is usual.
 	fewestToCompare = 3
-
-	linkAdvice = "check the host's cable, switch port and load (ethtool, ip -s link)"
 )
 
 // host sums up the daemons of a machine that answer.
@@ -100,8 +99,8 @@ func (r *Registry) Conditions(_ *fsm.View, add func(health.Condition)) {
 		byName[r.here] = &host{name: r.here}
 	}
 	all := slices.SortedFunc(maps.Values(byName), func(a, b *host) int { return cmp.Compare(a.name, b.name) })
-	warn := func(code, host, what, advice string) {
-		add(health.Condition{Code: code, Severity: health.Warning, Kind: health.Host, Object: host, What: what, Advice: advice})
+	warn := func(code catalog.Code, host, what string) {
+		add(health.Condition{Code: code, Kind: health.Host, Object: host, What: what})
 	}
 	r.slowTrips(all, warn)
 	slowLinks(all, warn)
@@ -110,20 +109,20 @@ func (r *Registry) Conditions(_ *fsm.View, add func(health.Condition)) {
 	r.reportedProblems(add)
 }
 
-type warner func(code, host, what, advice string)
+type warner func(code catalog.Code, host, what string)
 
 // slowTrips reports the hosts that take long to answer. If most do, the cause is what they have in
 // common: the leader's own link.
 func (r *Registry) slowTrips(all []*host, warn warner) {
 	slow := slices.DeleteFunc(slices.Clone(all), func(h *host) bool { return h.trip == 0 || h.name == r.here })
 	if others := len(all) - 1; len(slow) > 1 && 2*len(slow) > others {
-		warn("network-slow", r.here,
+		warn(catalog.NetworkSlow, r.here,
 			fmt.Sprintf("{has|have} a slow network: %d of %d other hosts respond slowly to the metadata leader, which runs on "+
-				"this host", len(slow), others), linkAdvice)
+				"this host", len(slow), others))
 		return
 	}
 	for _, h := range slow {
-		warn("network-slow", h.name, fmt.Sprintf("{has|have} a slow network: the round-trip time is %v, up from %v", rounded(h.trip), rounded(h.usual)), linkAdvice)
+		warn(catalog.NetworkSlow, h.name, fmt.Sprintf("{has|have} a slow network: the round-trip time is %v, up from %v", rounded(h.trip), rounded(h.usual)))
 	}
 }
 
@@ -135,9 +134,9 @@ func slowLinks(all []*host, warn warner) {
 	for _, h := range all {
 		switch l, usual := h.link, all[len(all)/2].link.LinkMbits; {
 		case l.HalfDuplex:
-			warn("link-slow", h.name, fmt.Sprintf("%s runs at half duplex", l.Link), linkAdvice)
+			warn(catalog.LinkSlow, h.name, fmt.Sprintf("%s runs at half duplex", l.Link))
 		case len(all) >= fewestToCompare && l.LinkMbits <= usual/slowerLink:
-			warn("link-slow", h.name, fmt.Sprintf("%s runs at %d Mbit/s, while most storage hosts run at %d Mbit/s", l.Link, l.LinkMbits, usual), linkAdvice)
+			warn(catalog.LinkSlow, h.name, fmt.Sprintf("%s runs at %d Mbit/s, while most storage hosts run at %d Mbit/s", l.Link, l.LinkMbits, usual))
 		}
 	}
 }
@@ -156,8 +155,7 @@ func wrongClocks(all []*host, warn warner) {
 			way = "behind"
 		}
 		if by.Abs()-h.doubt-right.doubt >= wrongClock {
-			warn("clock-wrong", h.name, fmt.Sprintf("{has|have} a clock that is %v %s the other hosts", by.Abs().Round(time.Second), way),
-				"synchronize the clock (timedatectl, chronyc tracking); logs, schedules and certificates depend on it")
+			warn(catalog.ClockWrong, h.name, fmt.Sprintf("{has|have} a clock that is %v %s the other hosts", by.Abs().Round(time.Second), way))
 		}
 	}
 }
@@ -165,8 +163,7 @@ func wrongClocks(all []*host, warn warner) {
 func expiringCertificates(all []*host, warn warner) {
 	for _, h := range all {
 		if end := time.Unix(h.expires, 0); h.expires != 0 && time.Until(end) < expiryNotice {
-			warn("certificate-expires", h.name, "{has|have} a certificate that expires on "+end.UTC().Format(time.DateOnly)+" and has not been renewed",
-				"check the daemon logs for the cause; any pstorage command run as root on the host retries the renewal")
+			warn(catalog.CertificateExpires, h.name, "{has|have} a certificate that expires on "+end.UTC().Format(time.DateOnly)+" and has not been renewed")
 		}
 	}
 }

@@ -180,7 +180,7 @@ func TestACertificateThatIsNotRenewedIsNamedAMonthBefore(t *testing.T) {
 
 func TestAHostThatRefusesNBDClientsDegradesTheCluster(t *testing.T) {
 	atSite(t, func(s *site) {
-		for code, want := range map[string]health.Severity{NBDCertificate: health.Warning, NBDCertificateInvalid: health.Degraded} {
+		for code, want := range map[string]health.Severity{"nbd-certificate": health.Warning, "nbd-certificate-invalid": health.Degraded} {
 			s.hosts[2].set(func(m *machine) { m.found = []*metapb.HostProblem{{Code: code, What: "a problem"}} })
 			s.within(5*time.Second, "host h2 has a problem")
 			if got := health.NewBoard(s.list.Conditions).Look(nil).Worst(); got != want {

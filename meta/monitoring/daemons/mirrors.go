@@ -4,6 +4,7 @@ import (
 	"sync"
 	"time"
 
+	"pstorage/internal/catalog"
 	"pstorage/meta/fsm"
 	"pstorage/meta/mirrorpb"
 	"pstorage/meta/monitoring/health"
@@ -42,7 +43,7 @@ func (m *MirrorListeners) check(peers []*mirrorpb.Peer, add func(health.Conditio
 				since = time.Now()
 			}
 			if m.missing[address] = since; time.Since(since) >= listenGrace {
-				add(health.Condition{Code: ServiceDown, Severity: health.Warning, Kind: health.Service, Object: "mirror at " + Literal(address),
+				add(health.Condition{Code: catalog.ServiceDown, Kind: health.Service, Object: "mirror at " + Literal(address),
 					What:   "{is|are} not running: no front end with the admin role has that address",
 					Advice: "start targetd on the host with that address, or change the addresses with mirror set-peer"})
 			}

@@ -7,24 +7,14 @@ import (
 	"time"
 	"unicode"
 
+	"pstorage/internal/catalog"
 	"pstorage/meta/metapb"
-	"pstorage/meta/monitoring/budget"
 	"pstorage/meta/monitoring/health"
 )
 
-// The conditions that daemons find on their own machines.
-const (
-	DiskKeyUnusable       = "disk-key-unusable"
-	DiskKeyMismatch       = "disk-key-mismatch"
-	DiskKeyRotation       = "disk-key-rotation"
-	ConsoleCertificate    = "console-certificate"
-	NBDCertificate        = "nbd-certificate"
-	NBDCertificateInvalid = "nbd-certificate-invalid"
-	ServiceDown           = "service-down"
-)
-
-var reportedCodes = []string{DiskKeyUnusable, DiskKeyMismatch, DiskKeyRotation, ConsoleCertificate, NBDCertificate, NBDCertificateInvalid,
-	ServiceDown, budget.NearCode}
+// reportedCodes are the conditions that daemons find on their own machines.
+var reportedCodes = []catalog.Code{catalog.DiskKeyUnusable, catalog.DiskKeyMismatch, catalog.DiskKeyRotation, catalog.ConsoleCertificate,
+	catalog.NBDCertificate, catalog.NBDCertificateInvalid, catalog.ServiceDown, catalog.LimitNear}
 
 const (
 	// maxProblems is how many problems of one daemon count.
@@ -63,8 +53,8 @@ func (r *Registry) reportedProblems(add func(health.Condition)) {
 		var found []health.Condition
 		for _, said := range answers {
 			for _, p := range said.Problems[:min(len(said.Problems), maxProblems)] {
-				if slices.Contains(reportedCodes, p.Code) {
-					found = append(found, ConditionOf(host, p))
+				if c, known := ConditionOf(host, p); known {
+					found = append(found, c)
 				}
 			}
 		}
@@ -74,7 +64,7 @@ func (r *Registry) reportedProblems(add func(health.Condition)) {
 		}
 	}
 	for _, d := range r.failedStarts() {
-		once(ConditionOf(d.Host, &metapb.HostProblem{Code: ServiceDown, Subject: d.Kind, What: d.StartError,
+		once(hostCondition(catalog.ServiceDown, d.Host, &metapb.HostProblem{Subject: d.Kind, What: d.StartError,
 			Advice: "fix the cause, and the service manager starts the daemon"}))
 	}
 }
@@ -92,15 +82,19 @@ func (r *Registry) failedStarts() (all []*metapb.Daemon) {
 }
 
 // ConditionOf returns the condition for a problem that a daemon has found on a host.
-func ConditionOf(host string, p *metapb.HostProblem) health.Condition {
-	c := health.Condition{Code: p.Code, Severity: health.Warning, Kind: health.Host, Object: host,
+// It returns false for a code that daemons do not report in this version.
+func ConditionOf(host string, p *metapb.HostProblem) (_ health.Condition, known bool) {
+	code, _ := catalog.Lookup(p.Code)
+	return hostCondition(code, host, p), slices.Contains(reportedCodes, code)
+}
+
+func hostCondition(code catalog.Code, host string, p *metapb.HostProblem) health.Condition {
+	c := health.Condition{Code: code, Kind: health.Host, Object: host,
 		What: "{has|have} " + Literal(p.What), Advice: Literal(p.Advice)}
-	switch p.Code {
-	case NBDCertificateInvalid: // as with a portal that is down, established connections are not affected
-		c.Severity = health.Degraded
-	case ServiceDown:
+	switch code {
+	case catalog.ServiceDown:
 		c.Kind, c.Object, c.What = health.Service, host+":"+Literal(p.Subject), "{is|are} not running: "+Literal(p.What)
-	case budget.NearCode:
+	case catalog.LimitNear:
 		c.Kind, c.Object, c.What = health.Limit, host+":"+Literal(p.Subject), Literal(p.What)
 	}
 	return c

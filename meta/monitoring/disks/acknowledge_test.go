@@ -12,7 +12,6 @@ import (
 	"pstorage/meta/leader"
 	"pstorage/meta/metapb"
 	"pstorage/meta/metatest"
-	"pstorage/meta/monitoring/disks"
 )
 
 // watched is a cluster with one disk.
@@ -34,7 +33,7 @@ func (w *watched) check(state metapb.Smart_State, findings ...string) bool {
 	if err != nil {
 		w.Fatal(err)
 	}
-	warns := slices.ContainsFunc(s.Conditions, func(c *metapb.Condition) bool { return c.Code == disks.SmartCode })
+	warns := slices.ContainsFunc(s.Conditions, func(c *metapb.Condition) bool { return c.Code == "disk-smart" })
 	if s.Disks[0].Acknowledged != (state > metapb.Smart_OK && !warns) {
 		w.Errorf("the condition is %t for %v", warns, s.Disks[0])
 	}

@@ -47,8 +47,8 @@ func TestADiskOfSeveralDaemonsIsOneConditionWithAllItsUses(t *testing.T) {
 	r.receive(t, "a", "mdsd", &metapb.Disk{Name: "sda", Uses: []*metapb.DiskUse{use("metadata", 3)}})
 	r.receive(t, "b", "csd 1", disk("S2", metapb.Smart_OK, use("chunks", 1027)))
 	want := "disk-smart a:sda: has S.M.A.R.T. warnings: 8 pending sectors (M, serial S1, write journal of 1025, write journal of 1026, metadata server 3)" +
-		" -> remove its write journals (configure-cs -d), move the metadata server (disk add --metadata), and replace the disk" +
-		"; to keep it in use, run disk acknowledge\n"
+		` -> remove its write journals ("pstorage configure-cs -r DIR -d"), move the metadata server ("pstorage disk add DEVICE --metadata")` +
+		`, and replace the disk; to keep it in use, run "pstorage disk acknowledge"` + "\n"
 	if got := r.said(0); got != want || len(r.List()) != 2 {
 		t.Errorf("%d disks, and\n%swant\n%s", len(r.List()), got, want)
 	}

@@ -6,6 +6,7 @@ import (
 	"strings"
 	"time"
 
+	"pstorage/internal/catalog"
 	"pstorage/meta/metapb"
 	"pstorage/meta/monitoring/health"
 )
@@ -18,9 +19,8 @@ func (r *Registry) unencrypted() (all []health.Condition) {
 		if more := len(uses) - maxUses; more > 0 {
 			uses = append(uses[:maxUses], fmt.Sprintf("and %d more", more))
 		}
-		all = append(all, health.Condition{Code: PlainCode, Severity: health.Warning, Kind: health.Host, Object: host,
-			What:   "{stores|store} data without encryption: " + strings.Join(uses, ", "),
-			Advice: `convert each disk with "pstorage disk replace", and move the metadata with "pstorage disk add --metadata"`})
+		all = append(all, health.Condition{Code: catalog.NotEncrypted, Kind: health.Host, Object: host,
+			What: "{stores|store} data without encryption: " + strings.Join(uses, ", ")})
 	}
 	slices.SortFunc(all, func(a, b health.Condition) int { return strings.Compare(a.Object, b.Object) })
 	return all

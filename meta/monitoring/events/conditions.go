@@ -8,6 +8,7 @@ import (
 	"slices"
 	"time"
 
+	"pstorage/internal/catalog"
 	"pstorage/internal/english"
 	"pstorage/meta/fsm/fsmpb"
 	"pstorage/meta/monitoring/health"
@@ -80,9 +81,9 @@ func (r *record) conditions(holding health.List, certain bool) {
 // clusterHealth returns a condition for the whole cluster if one that has settled costs redundancy,
 // or makes users wait.
 func (r *record) clusterHealth(holding health.List) health.List {
-	c := health.Condition{Code: ClusterHealth, Severity: health.Warning, Since: r.now, Planned: true}
+	c := health.Condition{Code: catalog.ClusterHealth, Severity: health.Warning, Since: r.now, Planned: true}
 	for _, h := range holding {
-		if h.Severity > health.Warning && r.now.Sub(h.Since) >= KindOf(h.Code).Settles {
+		if h.Severity > health.Warning && r.now.Sub(h.Since) >= KindOf(h.Code.String()).Settles {
 			c.Severity, c.Since, c.Planned = max(c.Severity, h.Severity), earlier(c.Since, h.Since), c.Planned && h.Planned
 		}
 	}
@@ -102,9 +103,9 @@ func (r *record) facts(holding health.List, stands map[key]*fsmpb.StandingCondit
 	type group struct{ code, of string }
 	groups := map[group][]*fact{}
 	for _, c := range holding {
-		f, all := factOf(c), key{c.Code, c.Kind, ""}
+		f, all := factOf(c), key{c.Code.String(), c.Kind, ""}
 		if r.now.Sub(c.Since) >= f.kind.Settles || stands[f.key()] != nil || stands[all] != nil {
-			groups[group{c.Code, c.Kind}] = append(groups[group{c.Code, c.Kind}], f)
+			groups[group{all.code, c.Kind}] = append(groups[group{all.code, c.Kind}], f)
 		}
 	}
 	out := map[key]*fact{}
@@ -138,7 +139,7 @@ func (f *fact) become(k key, facts map[key]*fact, stands map[key]*fsmpb.Standing
 }
 
 func factOf(c health.Condition) *fact {
-	f := &fact{kind: KindOf(c.Code), of: c.Kind, host: c.Host, what: c.What, since: c.Since, follows: c.Follows, grade: gradeOf(c)}
+	f := &fact{kind: KindOf(c.Code.String()), of: c.Kind, host: c.Host, what: c.What, since: c.Since, follows: c.Follows, grade: gradeOf(c)}
 	f.severity = f.kind.Severity
 	if c.Severity == health.Blocked || c.Severity == health.Failure {
 		f.severity = Error
@@ -226,13 +227,13 @@ func (r *record) end(holding health.List, facts map[key]*fact, stands map[key]*f
 	groups := map[name][]*fsmpb.StandingCondition{}
 	holds := map[string]bool{}
 	for _, c := range holding {
-		holds[c.Code] = true
+		holds[c.Code.String()] = true
 	}
 	for k, s := range stands {
 		next := KindOf(k.code).Becomes
 		switch {
 		case facts[k] != nil, slices.ContainsFunc(KindOf(k.code).HiddenBy, func(code string) bool { return holds[code] }):
-		case k.code == ClusterHealth && holding.Worst() > health.Warning: // a condition has yet to settle
+		case k.code == catalog.ClusterHealth.String() && holding.Worst() > health.Warning: // a condition has yet to settle
 		case next != "" && facts[key{next, k.of, k.object}] != nil, k.object != "" && facts[key{k.code, k.of, ""}] != nil:
 			r.entry.Ended = append(r.entry.Ended, s) // something else stands in its place
 		default:
@@ -261,7 +262,7 @@ func (r *record) end(holding health.List, facts map[key]*fact, stands map[key]*f
 
 // ended returns what is said when a condition has ended.
 func (r *record) ended(k Kind) string {
-	if k.Code == ClusterHealth {
+	if k.Code == catalog.ClusterHealth.String() {
 		return fmt.Sprintf("%s; active chunk servers: %d", k.Ended, r.servers.Active)
 	}
 	return k.Ended

@@ -9,6 +9,7 @@ import (
 	"sync"
 	"time"
 
+	"pstorage/internal/catalog"
 	"pstorage/internal/english"
 	"pstorage/internal/retry"
 	"pstorage/meta/fsm"
@@ -217,8 +218,7 @@ func weight(v *fsm.View, e *fsmpb.Event) Severity {
 func (d *Delivery) Conditions(_ *fsm.View, add func(health.Condition)) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	c := health.Condition{Code: "delivery-failing", Severity: health.Warning,
-		Advice: "fix the receiver on the host of the metadata leader; the events of the last 24 hours are then delivered"}
+	c := health.Condition{Code: catalog.DeliveryFailing}
 	if d.wrong != nil {
 		c.What = fmt.Sprintf("events cannot be delivered: %v", d.wrong)
 		add(c)
@@ -229,9 +229,8 @@ func (d *Delivery) Conditions(_ *fsm.View, add func(health.Condition)) {
 			add(c)
 		}
 		if to := d.couriers[name]; time.Now().Before(to.reportUntil) {
-			add(health.Condition{Code: "delivery-rejected", Severity: health.Warning, Kind: "receiver", Object: name,
-				What:   fmt.Sprintf("{has|have} missed %s, most recently %v", english.Count(to.rejected, "event"), to.rejection),
-				Advice: `check the receiver's log for the reason. Rejected events are not sent again, but "pstorage get-event" shows them`})
+			add(health.Condition{Code: catalog.DeliveryRejected, Kind: "receiver", Object: name,
+				What: fmt.Sprintf("{has|have} missed %s, most recently %v", english.Count(to.rejected, "event"), to.rejection)})
 		}
 	}
 }

@@ -8,6 +8,7 @@ import (
 	"testing"
 	"time"
 
+	"pstorage/internal/catalog"
 	"pstorage/meta/fsm"
 	"pstorage/meta/metapb"
 	"pstorage/meta/monitoring/health"
@@ -83,7 +84,7 @@ func TestWhoWasAlarmedHearsOfTheEnd(t *testing.T) {
 		c.setting("a")
 		c.deliver(d, uncertain)
 		c.begins("chunk-server-full", health.Warning, "1")
-		c.holding = append(c.holding, health.Condition{Code: "clock-wrong", Severity: health.Warning, Planned: true})
+		c.holding = append(c.holding, health.Condition{Code: catalog.ClockWrong, Severity: health.Warning, Planned: true})
 		c.setting("b")
 		c.deliver(d, 5*time.Second)
 		c.holding = nil
@@ -116,7 +117,7 @@ func TestARejectedEventIsReportedAndDoesNotDelayOthers(t *testing.T) {
 		want := func(got, conditions string) {
 			t.Helper()
 			var codes []string
-			d.Conditions(nil, func(c health.Condition) { codes = append(codes, c.Code) })
+			d.Conditions(nil, func(c health.Condition) { codes = append(codes, c.Code.String()) })
 			if strings.Join(in.got, " ") != got || strings.Join(codes, " ") != conditions {
 				t.Errorf("got %q and %q, want %q and %q", in.got, codes, got, conditions)
 			}

@@ -10,7 +10,8 @@
 //
 //	l.Report(events.Event{Code: "ha-resource-moved", Objects: []string{name}, What: "moves to node b"})
 //
-// Either has a row in Kinds, and one in docs/reference/events.md.
+// A condition has a row in package catalog. Any other event has one in table.go, and one in
+// docs/reference/events.md.
 //
 // # DESIGN
 //

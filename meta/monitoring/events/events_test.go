@@ -14,6 +14,7 @@ import (
 	"github.com/hashicorp/raft"
 	"google.golang.org/protobuf/proto"
 
+	"pstorage/internal/catalog"
 	"pstorage/meta/fsm"
 	"pstorage/meta/fsm/fsmpb"
 	"pstorage/meta/metapb"
@@ -82,8 +83,12 @@ func (c *cluster) pass(d time.Duration) {
 
 // begins has a condition hold from now on.
 func (c *cluster) begins(code string, severity health.Severity, objects ...string) {
+	row, known := catalog.Lookup(code)
+	if !known {
+		c.t.Fatalf("there is no condition %s", code)
+	}
 	for _, o := range objects {
-		c.holding = append(c.holding, health.Condition{Code: code, Severity: severity, Kind: "disk", Object: o, What: "bad", Since: time.Now()})
+		c.holding = append(c.holding, health.Condition{Code: row, Severity: severity, Kind: "disk", Object: o, What: "bad", Since: time.Now()})
 	}
 }
 
@@ -121,12 +126,12 @@ func TestAConditionIsAnEventWhenItBeginsAndWhenItEnds(t *testing.T) {
 		c.begins(code, health.Degraded, "1", "2")
 		c.pass(2 * time.Second)
 		c.says(code, "Disks 1, 2: bad !")
-		c.says(ClusterHealth, "The cluster is degraded, with 3 active, 0 inactive and 0 offline chunk servers !")
+		c.says("cluster-health", "The cluster is degraded, with 3 active, 0 inactive and 0 offline chunk servers !")
 		c.pass(time.Minute)
 		c.holding = nil
 		c.pass(2 * time.Second)
 		c.says(code, "Disks 1, 2: bad", "Disks 1, 2 have stopped reporting failures (after 63 s)")
-		c.says(ClusterHealth, "The cluster is degraded, with 3 active, 0 inactive and 0 offline chunk servers",
+		c.says("cluster-health", "The cluster is degraded, with 3 active, 0 inactive and 0 offline chunk servers",
 			"The cluster is healthy; active chunk servers: 3 (after 63 s)")
 		if c.entries != 2 {
 			t.Errorf("%d entries", c.entries)
@@ -141,7 +146,7 @@ func TestTheClusterIsNotCalledHealthyWhileANewFailureSettles(t *testing.T) {
 		c.holding = nil
 		c.begins("chunks-offline", health.Failure, "v")
 		c.pass(2 * time.Second)
-		c.says(ClusterHealth, "The cluster is degraded, with 3 active, 0 inactive and 0 offline chunk servers !")
+		c.says("cluster-health", "The cluster is degraded, with 3 active, 0 inactive and 0 offline chunk servers !")
 	})
 }
 
@@ -150,7 +155,7 @@ func TestARestartIsNoEvent(t *testing.T) {
 	run(t, fsm.Level, func(c *cluster) {
 		c.pass(uncertain)
 		c.begins("chunk-server-down", health.Degraded, "1")
-		c.pass(restart - time.Second)
+		c.pass(KindOf("metadata-server-down").Settles - time.Second)
 		c.holding = nil
 		c.pass(time.Minute)
 		if c.entries != 0 {
@@ -166,7 +171,7 @@ func TestANewLeaderRepeatsNothing(t *testing.T) {
 		c.pass(time.Minute)
 		before := c.entries
 		c.lead()
-		c.holding = health.List{{Code: "leader-changed", Severity: health.Unknown, Kind: "disk", Object: "1", Since: time.Now()}}
+		c.holding = health.List{{Code: catalog.LeaderChanged, Severity: health.Unknown, Kind: "disk", Object: "1", Since: time.Now()}}
 		c.pass(6 * time.Second)
 		c.holding = nil
 		c.begins("chunk-server-down", health.Degraded, "1") // it counts again how long that lasts
@@ -193,7 +198,7 @@ func TestConditionsBeginWhileAnotherStaysUnknown(t *testing.T) {
 		c.says("chunk-server-failing", "Disk 3: bad !")
 		c.says("chunk-server-offline", "Disk 1: bad !") // the unknown state may hide it
 		c.says("leader-changed")
-		c.says(ClusterHealth, "The cluster is degraded, with 3 active, 0 inactive and 0 offline chunk servers !")
+		c.says("cluster-health", "The cluster is degraded, with 3 active, 0 inactive and 0 offline chunk servers !")
 	})
 }
 
@@ -212,7 +217,7 @@ func TestWhatLastsTakesThePlaceOfItsBeginning(t *testing.T) {
 func TestAConditionThatGetsGraverIsSaidAgain(t *testing.T) {
 	run(t, fsm.Level, func(c *cluster) {
 		for _, s := range []health.Severity{health.Warning, health.Blocked, health.Warning} {
-			c.holding = health.List{{Code: "room-scarce", Severity: s, What: health.Word(s)}}
+			c.holding = health.List{{Code: catalog.RoomScarce, Severity: s, What: health.Word(s)}}
 			c.pass(time.Minute)
 		}
 		c.says("room-scarce", "Warning", "Blocked !")
@@ -261,7 +266,7 @@ func TestManyObjectsAreOneCondition(t *testing.T) {
 func TestAnEventNamesEachObjectOnce(t *testing.T) {
 	run(t, fsm.Level, func(c *cluster) {
 		c.begins("shards-missing", health.Degraded, "a", "b", "a")
-		c.pass(uncertain + recovering)
+		c.pass(uncertain + KindOf("shards-missing").Settles)
 		c.says("shards-missing", "Disks a, b: bad !")
 	})
 }
@@ -341,8 +346,8 @@ func TestTheManualHasEveryEvent(t *testing.T) {
 	}
 	_, table, _ := strings.Cut(string(page), "## All events")
 	for _, k := range Kinds {
-		if !strings.Contains(table, "`"+k.Code+"`") || k.IsCondition() != strings.Contains(table, "`"+k.Code+"`\\*") {
-			t.Errorf("docs/reference/events.md lacks %s, or has it wrong whether it is a condition", k.Code)
+		if strings.Contains(table, "`"+k.Code+"`") == k.IsCondition() {
+			t.Errorf("docs/reference/events.md must list %s unless it is a condition", k.Code)
 		}
 	}
 }

@@ -5,15 +5,15 @@
 //
 // # To add a condition
 //
-// Write a Source: a function that checks, and adds a Condition for each object concerned. List it
-// in Leader.sources (meta/leader/status.go). If another package has the information, give the
-// Source to Leader.Watch. That is all: the condition is shown everywhere, equal ones are merged,
-// and the Board remembers when each began.
+// Add a row to package catalog. Then write a Source: a function that checks, and adds a Condition
+// for each object concerned. List it in Leader.sources (meta/leader/status.go). If another package
+// has the information, give the Source to Leader.Watch. That is all: the condition is shown
+// everywhere, equal ones are merged, and the Board remembers when each began.
 //
 //	func (l *Leader) duplicates(_ *fsm.View, add func(health.Condition)) {
 //		for _, d := range l.sessions.Duplicates() {
-//			add(health.Condition{Code: "chunk-server-duplicate", Severity: health.Warning, Kind: health.ChunkServer, Object: fmt.Sprint(d.ID),
-//				What: "{has|have} a duplicate on " + d.Host, Advice: "stop the duplicate, and delete its directory"})
+//			add(health.Condition{Code: catalog.ChunkServerCopied, Kind: health.ChunkServer, Object: fmt.Sprint(d.ID),
+//				What: "{has|have} a duplicate on " + d.Host})
 //		}
 //	}
 //
@@ -36,6 +36,7 @@ import (
 	"sync"
 	"time"
 
+	"pstorage/internal/catalog"
 	"pstorage/meta/fsm"
 	"pstorage/meta/metapb"
 )
@@ -77,20 +78,40 @@ const (
 
 // Condition is one problem, of one object or of the whole cluster.
 type Condition struct {
-	Code     string // a few words with dashes, by which programs know it; also the label of its metric
-	Severity Severity
-	Kind     string    // of the object; empty: the whole cluster
-	Object   string    // its name or number, as commands accept it
-	Host     string    // on which the object runs, if that helps to find it
-	What     string    // the problem, in the form that Describe takes
-	Advice   string    // for the administrator, with english.Agree's forms; empty: the cluster repairs itself
-	Since    time.Time // zero: since the Board first found it
-	Planned  bool      // an administrator has brought it about, or it passes by itself: its event is no alarm
-	Follows  bool      // another condition is its cause, and is the event for both
-	Cause    Identity  // of the root cause, below which it is displayed; zero: none
-	Stuck    bool      // too few chunk servers are available to repair it
-	Doubt    bool      // the answer is still pending: it is no event, and a Warning that List.WithDoubts makes Unknown
-	Step     uint8     // rises as the condition gets worse: each step is an event
+	Code     catalog.Code // its row
+	Severity Severity     // one of the row's; zero: the first
+	Kind     string       // of the object; empty: the whole cluster
+	Object   string       // its name or number, as commands accept it
+	Host     string       // on which the object runs, if that helps to find it
+	What     string       // the problem, in the form that Describe takes
+	Outlook  string       // sentences on the consequences, which the Board appends to What
+	Advice   string       // with english.Agree's forms, if it can be more specific than the row's remedy
+	Since    time.Time    // zero: since the Board first found it
+	Planned  bool         // an administrator has brought it about, or it passes by itself: its event is no alarm
+	Follows  bool         // another condition is its cause, and is the event for both
+	Cause    Identity     // of the root cause, below which it is displayed; zero: none
+	Disables []Identity   // servers that it keeps from running, without their codes
+	Stuck    bool         // too few chunk servers are available to repair it
+	Doubt    bool         // the answer is still pending: it is no event, and a Warning that List.WithDoubts makes Unknown
+	Step     uint8        // rises as the condition gets worse: each step is an event
+}
+
+// severities translates the words of the catalog.
+var severities = map[catalog.Severity]Severity{
+	catalog.Warning: Warning, catalog.Degraded: Degraded, catalog.Blocked: Blocked, catalog.Failure: Failure, catalog.Unknown: Unknown,
+}
+
+// WithDefaults returns the condition with the severity and the remedy of its row, where its source
+// has given none.
+func (c Condition) WithDefaults() Condition {
+	row := c.Code.Row()
+	if c.Severity == metapb.Condition_UNSPECIFIED && len(row.Severities) > 0 {
+		c.Severity = severities[row.Severities[0]]
+	}
+	if c.Advice == "" && !row.Transient {
+		c.Advice = row.Remedy
+	}
+	return c
 }
 
 // Source checks one thing, or several that belong together, and adds a condition for each object
@@ -106,7 +127,10 @@ type Board struct {
 }
 
 // Identity is the part of a condition that stays the same as long as it holds.
-type Identity struct{ Code, Kind, Object string }
+type Identity struct {
+	Code         catalog.Code
+	Kind, Object string
+}
 
 // Identity returns the identity of the condition.
 func (c *Condition) Identity() Identity { return Identity{c.Code, c.Kind, c.Object} }
@@ -135,14 +159,19 @@ func (b *Board) Look(v *fsm.View) List {
 	b.mu.Unlock()
 	var all List
 	for _, look := range sources {
-		look(v, func(c Condition) { all = append(all, c) })
+		look(v, func(c Condition) { all = append(all, c.WithDefaults()) })
 	}
 	if b.explain != nil {
 		all = b.explain(v, all)
 	}
+	for i := range all {
+		if c := &all[i]; c.Outlook != "" {
+			c.What, c.Outlook = c.What+". "+c.Outlook, ""
+		}
+	}
 	b.date(all)
 	slices.SortStableFunc(all, func(a, b Condition) int {
-		return cmp.Or(cmp.Compare(b.Severity, a.Severity), cmp.Compare(a.rank(), b.rank()), a.Since.Compare(b.Since), cmp.Compare(a.Code, b.Code))
+		return cmp.Or(cmp.Compare(b.Severity, a.Severity), cmp.Compare(a.rank(), b.rank()), a.Since.Compare(b.Since), cmp.Compare(a.Code.String(), b.Code.String()))
 	})
 	return all.WithDoubts()
 }

@@ -55,7 +55,7 @@ func (l List) Together() (out []*metapb.Condition) {
 	for _, g := range groups {
 		c, count := g.first, uint64(g.count)
 		slices.Sort(g.objects)
-		out = append(out, &metapb.Condition{Code: c.Code, Severity: c.Severity, Kind: c.Kind, Objects: g.objects, Count: count, SinceUnix: g.since,
+		out = append(out, &metapb.Condition{Code: c.Code.String(), Severity: c.Severity, Kind: c.Kind, Objects: g.objects, Count: count, SinceUnix: g.since,
 			What:    agreeVerb(count, c.What),
 			Summary: english.Sentence(Describe(c.Kind, g.objects, count, c.Host, c.What)),
 			Advice:  english.Sentence(english.Agree(count, c.Advice)),
@@ -87,7 +87,7 @@ func (l List) merge() (groups []group, groupOf map[Identity]uint32) {
 	positions, counted, groupOf := map[text]uint32{}, map[member]bool{}, map[Identity]uint32{}
 	for i := range l {
 		c := &l[i]
-		t := text{c.Code, c.Kind, c.Host, c.What, c.Advice, c.Severity}
+		t := text{c.Code.String(), c.Kind, c.Host, c.What, c.Advice, c.Severity}
 		if positions[t] == 0 {
 			groups = append(groups, group{first: c, since: c.Since.Unix()})
 			positions[t] = uint32(len(groups))

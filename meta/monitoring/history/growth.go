@@ -4,6 +4,7 @@ import (
 	"slices"
 	"time"
 
+	"pstorage/internal/catalog"
 	"pstorage/internal/english"
 	"pstorage/meta/fsm"
 	"pstorage/meta/internal/review"
@@ -176,7 +177,7 @@ func (r *Recorder) Growth(v *fsm.View) *metapb.Growth {
 func (r *Recorder) Conditions(v *fsm.View, add func(health.Condition)) {
 	if g, warn := r.outlookIn(v).growth(); warn {
 		left := max(time.Duration(g.FullInSeconds)*time.Second, time.Minute)
-		add(health.Condition{Code: "space-running-out", Severity: health.Warning,
+		add(health.Condition{Code: catalog.SpaceRunningOut,
 			What:   "at the current rate of growth, the cluster will be full in about " + english.LongDuration(left),
 			Advice: review.SpaceAdvice(v)})
 	}

@@ -27,6 +27,7 @@ import (
 
 	"google.golang.org/protobuf/proto"
 
+	"pstorage/internal/catalog"
 	"pstorage/meta/fsm"
 	"pstorage/meta/fsm/fsmpb"
 	"pstorage/meta/metapb"
@@ -123,4 +124,4 @@ func (r *Recorder) write(ctx context.Context, s *metapb.Sample) error {
 	return err
 }
 
-func isLeaderChange(c *metapb.Condition) bool { return c.Code == "leader-changed" }
+func isLeaderChange(c *metapb.Condition) bool { return c.Code == catalog.LeaderChanged.String() }

@@ -3,6 +3,7 @@ package backups
 import (
 	"github.com/prometheus/client_golang/prometheus"
 
+	"pstorage/internal/catalog"
 	"pstorage/meta/fsm"
 	"pstorage/meta/monitoring/health"
 )
@@ -14,33 +15,28 @@ const maxErrors = 3
 // Conditions reports late, failed and damaged backups, as of the last survey. It is a
 // health.Source.
 func (s *Service) Conditions(v *fsm.View, add func(health.Condition)) {
-	warn := func(c health.Condition) {
-		c.Severity = health.Warning
-		add(c)
-	}
 	repositories := v.BackupRepositories()
 	s.credentialConditions(repositories, add)
 	for _, r := range repositories {
 		if !r.AppendOnly && r.Pruning.GetError() != "" {
-			warn(health.Condition{Code: "backup-prune-failed", Kind: health.BackupRepository, Object: r.Name,
+			add(health.Condition{Code: catalog.BackupPruneFailed, Kind: health.BackupRepository, Object: r.Name,
 				What:   "{was|were} not pruned: " + r.Pruning.Error,
-				Advice: "the cluster keeps retrying. If the credentials do not permit deletion, run backup repo set " + r.Name + " --append-only"})
+				Advice: `the cluster keeps retrying. If the credentials do not permit deletion, run "pstorage backup repo set ` + r.Name + ` --append-only"`})
 		}
 		if s.verifyJob(r) != nil {
-			s.survey.Load().verificationConditions(r, warn)
+			s.survey.Load().verificationConditions(r, add)
 		}
-		lockCondition(r, warn)
+		lockCondition(r, add)
 	}
 	for _, state := range s.survey.Load().schedules {
 		if problem := state.problem(); problem != "" {
-			warn(health.Condition{Code: "backup-selection", Kind: health.BackupSchedule, Object: state.Name, What: problem,
-				Advice: "change the selection with backup schedule set, or remove the schedule{|s}"})
+			add(health.Condition{Code: catalog.BackupSelection, Kind: health.BackupSchedule, Object: state.Name, What: problem})
 		}
-		state.conditions(warn)
+		state.conditions(add)
 	}
-	s.manual.conditions(warn)
-	s.tasks.conditions(warn)
-	s.unresumed.conditions(warn)
+	s.manual.conditions(add)
+	s.tasks.conditions(add)
+	s.unresumed.conditions(add)
 }
 
 // quoter appends errors to the texts of conditions, up to maxErrors different ones.
@@ -59,18 +55,17 @@ func (s *scheduleState) conditions(add func(health.Condition)) {
 	q := quoter{}
 	for _, m := range s.members {
 		if m.GetError() != "" {
-			add(health.Condition{Code: "backup-failed", Kind: health.Volume, Object: m.name,
+			add(health.Condition{Code: catalog.BackupFailed, Kind: health.Volume, Object: m.name,
 				What:   q.quote("{was|were} not backed up by schedule "+s.Name, ": "+m.Error),
-				Advice: "the cluster keeps retrying. After fixing the cause, retry at once with backup schedule run " + s.Name})
+				Advice: `the cluster keeps retrying. After fixing the cause, retry at once with "pstorage backup schedule run ` + s.Name + `"`})
 		}
 		if m.GetDamage() != "" {
-			add(health.Condition{Code: "backup-damaged", Kind: health.Volume, Object: m.name,
-				What:   "{has|have} no usable current backup in repository " + s.Repository + ": " + m.Damage,
-				Advice: "the cluster is making a new backup. Check the store, and run backup check to list all damaged backups"})
+			add(health.Condition{Code: catalog.BackupDamaged, Kind: health.Volume, Object: m.name,
+				What: "{has|have} no usable current backup in repository " + s.Repository + ": " + m.Damage})
 		}
 		if m.late {
-			add(health.Condition{Code: "backup-late", Kind: health.Volume, Object: m.name, Since: m.since.Add(allowedDelay(s.BackupSchedule)),
-				What: "{is|are} overdue for a backup by schedule " + s.Name, Advice: "check backup jobs for failed or slow jobs"})
+			add(health.Condition{Code: catalog.BackupLate, Kind: health.Volume, Object: m.name, Since: m.since.Add(allowedDelay(s.BackupSchedule)),
+				What: "{is|are} overdue for a backup by schedule " + s.Name})
 		}
 	}
 }

@@ -7,6 +7,7 @@ import (
 	"sync"
 	"time"
 
+	"pstorage/internal/catalog"
 	"pstorage/meta/fsm/fsmpb"
 	"pstorage/meta/metapb"
 	"pstorage/meta/monitoring/budget"
@@ -44,7 +45,7 @@ func (s *Service) credentialConditions(all []*fsmpb.BackupRepository, add func(h
 			c.Report(add)
 		}
 		if e.undated {
-			add(health.Condition{Code: budget.ExpiresCode, Severity: health.Warning, Kind: health.BackupRepository, Object: r.Name,
+			add(health.Condition{Code: catalog.CredentialExpires, Kind: health.BackupRepository, Object: r.Name,
 				What:   "{has|have} temporary S3 credentials with an unknown expiry, which the cluster does not renew",
 				Advice: "run backup repo set --s3-credentials with permanent keys, or with AWS_CREDENTIAL_EXPIRATION set"})
 		}

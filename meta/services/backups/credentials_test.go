@@ -10,9 +10,9 @@ import (
 	"testing/synctest"
 	"time"
 
+	"pstorage/internal/catalog"
 	"pstorage/meta/fsm"
 	"pstorage/meta/metapb"
-	"pstorage/meta/monitoring/budget"
 	"pstorage/meta/monitoring/health"
 )
 
@@ -32,7 +32,7 @@ func (s *site) expires(after time.Duration, want string) {
 		got = ""
 		s.must(nil, s.View(func(v *fsm.View) error {
 			s.service.Conditions(v, func(c health.Condition) {
-				if c.Code == budget.ExpiresCode {
+				if c.Code == catalog.CredentialExpires {
 					got += health.Describe("", nil, 1, "", c.What)
 				}
 			})

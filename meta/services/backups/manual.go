@@ -7,6 +7,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"pstorage/internal/catalog"
 	"pstorage/internal/english"
 	"pstorage/meta/fsm"
 	"pstorage/meta/fsm/fsmpb"
@@ -67,7 +68,7 @@ func (m *manualFailures) conditions(add func(health.Condition)) {
 	}
 	q := quoter{}
 	for _, f := range *list {
-		add(health.Condition{Code: "backup-manual-failed", Kind: health.Volume, Object: f.volume, Since: time.Unix(f.Time, 0),
+		add(health.Condition{Code: catalog.BackupManualFailed, Kind: health.Volume, Object: f.volume, Since: time.Unix(f.Time, 0),
 			What:   q.quote("{was|were} not backed up by backup create", " to "+f.Repository+": "+f.Error),
 			Advice: "fix the cause and repeat the backup. Otherwise this warning ends " + english.Duration(manualLifetime) + " after the failure"})
 	}

@@ -7,6 +7,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"pstorage/internal/catalog"
 	"pstorage/internal/english"
 	"pstorage/meta/fsm"
 	"pstorage/meta/fsm/fsmpb"
@@ -39,13 +40,13 @@ func (f *taskFailures) refresh(v *fsm.View, now time.Time) {
 		}
 		out.used[t.Repository] = out.used[t.Repository] || t.State == fsmpb.Task_SUCCEEDED
 		age, of := now.Sub(time.Unix(cmp.Or(t.Finished, t.Created), 0)), subject{t.Repository, cmp.Or(string(t.Volume), t.Path)}
-		c := health.Condition{Code: "backup-task-failed", Kind: health.Volume, Object: cmp.Or(t.Path[1:], "/"),
+		c := health.Condition{Code: catalog.BackupTaskFailed, Kind: health.Volume, Object: cmp.Or(t.Path[1:], "/"),
 			Advice: "fix the cause and repeat the backup. Otherwise this warning ends " + english.Duration(manualLifetime) + " after the failure"}
 		switch finished := fsm.TaskFinished(t); {
 		case !finished && t.Error != "" && age >= handoverTime:
 			c.Advice = "the cluster keeps retrying. Fix the cause, or cancel the task"
 		case !finished && age >= maxDelay:
-			c.Code, c.What, c.Advice = "backup-late", fmt.Sprintf("{is|are} overdue for a backup by task %d", t.Id), "check backup jobs for failed or slow jobs"
+			c.Code, c.What, c.Advice = catalog.BackupLate, fmt.Sprintf("{is|are} overdue for a backup by task %d", t.Id), ""
 		case !finished || seen[of]:
 			continue
 		default:

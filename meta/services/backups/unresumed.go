@@ -5,6 +5,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"pstorage/internal/catalog"
 	"pstorage/meta/fsm"
 	"pstorage/meta/fsm/fsmpb"
 	"pstorage/meta/metapb"
@@ -66,7 +67,7 @@ func (u *unresumed) conditions(add func(health.Condition)) {
 	}
 	q := quoter{}
 	for _, volume := range *list {
-		add(health.Condition{Code: "backup-not-resumed", Kind: health.Volume, Object: volume.name,
+		add(health.Condition{Code: catalog.BackupNotResumed, Kind: health.Volume, Object: volume.name,
 			What: q.quote("{has|have} no backup schedule after a restore or failover", "; the original schedule was "+volume.schedule),
 			Advice: "resume the backups with backup repo add and backup schedule set. To dismiss this warning, run label VOLUME " +
 				metapb.ScheduleLabel + "-"})

@@ -7,6 +7,7 @@ import (
 	"strings"
 	"time"
 
+	"pstorage/internal/catalog"
 	"pstorage/internal/english"
 	"pstorage/meta/fsm"
 	"pstorage/meta/fsm/fsmpb"
@@ -162,8 +163,8 @@ func (out *survey) verificationConditions(r *fsmpb.BackupRepository, add func(he
 		return
 	}
 	if state.Error != "" {
-		add(health.Condition{Code: "backup-verify-failed", Kind: health.BackupRepository, Object: r.Name,
-			What: "{was|were} not verified or locked: " + state.Error, Advice: "the cluster keeps retrying. Check the store and the credentials"})
+		add(health.Condition{Code: catalog.BackupVerifyFailed, Kind: health.BackupRepository, Object: r.Name,
+			What: "{was|were} not verified or locked: " + state.Error})
 	}
 	shown := slices.ContainsFunc(out.schedules, func(s *scheduleState) bool {
 		damaged, _ := s.verification()
@@ -178,15 +179,15 @@ func (out *survey) verificationConditions(r *fsmpb.BackupRepository, add func(he
 	} else if state.Problem != "" {
 		what = "{was|were} damaged: " + state.Problem
 	}
-	add(health.Condition{Code: "backup-repository-damaged", Kind: health.BackupRepository, Object: r.Name, What: what,
-		Advice: "check the store, and run backup check --repo " + r.Name + ". This warning ends with the next scheduled backup"})
+	add(health.Condition{Code: catalog.BackupRepositoryDamaged, Kind: health.BackupRepository, Object: r.Name, What: what,
+		Advice: `check the store, and run "pstorage backup check --repo ` + r.Name + `". This warning ends with the next scheduled backup`})
 }
 
 // lockCondition reports object locks that are missing, or whose renewal is overdue by a quarter of
 // their remaining time, whatever has prevented it.
 func lockCondition(r *fsmpb.BackupRepository, add func(health.Condition)) {
 	if locksUnconfirmed(r) && !r.NoObjectLock {
-		add(health.Condition{Code: "backup-not-locked", Kind: health.BackupRepository, Object: r.Name,
+		add(health.Condition{Code: catalog.BackupNotLocked, Kind: health.BackupRepository, Object: r.Name,
 			What: "{has|have} no confirmed object locks, because the bucket has object lock but no default retention, " +
 				"or the credentials cannot read that setting",
 			Advice: "set a default retention period, or permit s3:GetBucketObjectLockConfiguration. " +
@@ -201,7 +202,6 @@ func lockCondition(r *fsmpb.BackupRepository, add func(health.Condition)) {
 	if now >= until {
 		verb = "expired"
 	}
-	add(health.Condition{Code: "backup-locks-expiring", Kind: health.BackupRepository, Object: r.Name,
-		What:   "{has|have} object locks that were not renewed, and " + verb + " at " + time.Unix(until, 0).UTC().Format(time.DateTime) + " UTC",
-		Advice: "check backup jobs for a failed or waiting verification"})
+	add(health.Condition{Code: catalog.BackupLocksExpiring, Kind: health.BackupRepository, Object: r.Name,
+		What: "{has|have} object locks that were not renewed, and " + verb + " at " + time.Unix(until, 0).UTC().Format(time.DateTime) + " UTC"})
 }

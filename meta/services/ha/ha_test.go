@@ -119,7 +119,7 @@ func TestWhatClientsCannotReachGoesOnElsewhere(t *testing.T) {
 			t.Errorf("from %s to %s\n%s", first, second, l.log.text())
 		}
 		var conditions []string
-		l.conditions(func(c health.Condition) { conditions = append(conditions, c.Code+" "+c.Object) })
+		l.conditions(func(c health.Condition) { conditions = append(conditions, c.Code.String()+" "+c.Object) })
 		if !slices.Equal(conditions, []string{"ha-node-isolated node-" + first}) {
 			t.Errorf("conditions: %v", conditions)
 		}

@@ -6,6 +6,7 @@ import (
 	"slices"
 	"time"
 
+	"pstorage/internal/catalog"
 	"pstorage/meta/fsm"
 	"pstorage/meta/fsm/fsmpb"
 	"pstorage/meta/hapb"
@@ -148,16 +149,15 @@ func (s *Service) isolatedNodes(add func(health.Condition)) {
 		for _, m := range members {
 			if m.unplugged && !reported[m.node] {
 				reported[m.node] = true
-				add(health.Condition{Code: "ha-node-isolated", Severity: health.Degraded, Kind: health.Host, Object: s.nameOf(m.node),
+				add(health.Condition{Code: catalog.HANodeIsolated, Kind: health.Host, Object: s.nameOf(m.node),
 					What:   "{is|are} cut off from the network " + network.String() + ": the uplink of the bridge has no link",
 					Advice: "check the cable and the switch port"})
 			} else if !works && !m.unplugged { // the switch has failed, or it isolates its ports by design
-				add(health.Condition{Code: "ha-network-silent", Severity: health.Warning, Kind: health.Host, Object: s.nameOf(m.node),
-					What:   "{gets|get} no response from other hosts in the network " + network.String() + ". Clients may be cut off too",
-					Advice: "check the switch and the VLAN, and allow ARP and neighbor discovery between the hosts"})
+				add(health.Condition{Code: catalog.HANetworkSilent, Kind: health.Host, Object: s.nameOf(m.node),
+					What: "{gets|get} no response from other hosts in the network " + network.String() + ". Clients may be cut off too"})
 			} else if m.isolated && !reported[m.node] {
 				reported[m.node] = true
-				add(health.Condition{Code: "ha-node-isolated", Severity: health.Degraded, Kind: health.Host, Object: s.nameOf(m.node),
+				add(health.Condition{Code: catalog.HANodeIsolated, Kind: health.Host, Object: s.nameOf(m.node),
 					What: "{is|are} cut off from the network " + network.String() + ": no neighbor responds", Advice: "check the cable, the switch " +
 						"port and its VLAN"})
 			}
@@ -173,7 +173,7 @@ func (s *Service) unpluggedPortals(add func(health.Condition)) {
 	for id, x := range s.sessions {
 		for _, l := range x.links.GetLinks() {
 			if !l.GetUp() && s.life(id) == decide.Alive && slices.ContainsFunc(prefixes(l.GetNetworks()), isPortal) {
-				add(health.Condition{Code: "ha-node-isolated", Severity: health.Degraded, Kind: health.Host, Object: s.nameOf(id),
+				add(health.Condition{Code: catalog.HANodeIsolated, Kind: health.Host, Object: s.nameOf(id),
 					What: "{has|have} an iSCSI portal on an interface without a link", Advice: "check the cable and the switch port"})
 				break
 			}
@@ -186,9 +186,8 @@ func (s *Service) unpluggedPortals(add func(health.Condition)) {
 // nodes that lack one of its networks to unplugged. s.mu is held.
 func (s *Service) addressConditions(r *fsmpb.Resource, live []decide.Node, unplugged map[string]netip.Addr, add func(health.Condition)) {
 	if why := s.impairment(r); why != "" {
-		add(health.Condition{Code: "ha-address-down", Severity: health.Degraded, Kind: health.Resource, Object: r.Name,
-			What:   "{is|are} served on only some networks: " + why,
-			Advice: "check the switch and the cables; the address returns automatically"})
+		add(health.Condition{Code: catalog.HAAddressDown, Kind: health.Resource, Object: r.Name,
+			What: "{is|are} served on only some networks: " + why})
 	}
 	resource := s.describeResource(r, time.Now())
 	resource.Addresses = slices.DeleteFunc(resource.Addresses, netip.Addr.IsLoopback)
@@ -202,7 +201,7 @@ func (s *Service) addressConditions(r *fsmpb.Resource, live []decide.Node, unplu
 		hasStandby = hasStandby || eligible && n.CanStart(&resource)
 		for _, ip := range resource.Addresses {
 			if slices.ContainsFunc(n.Networks, func(own netip.Prefix) bool { return own.Addr() == ip }) {
-				add(health.Condition{Code: "ha-address-conflict", Severity: health.Degraded, Kind: health.Resource, Object: r.Name,
+				add(health.Condition{Code: catalog.HAAddressConflict, Kind: health.Resource, Object: r.Name,
 					What:   "{uses|use} the address " + ip.String() + ", which host " + n.Name + " also has",
 					Advice: "remove the address from the network configuration of " + n.Name})
 			}
@@ -216,9 +215,8 @@ func (s *Service) addressConditions(r *fsmpb.Resource, live []decide.Node, unplu
 		}
 	}
 	if !hasStandby && len(lacking) > 0 {
-		add(health.Condition{Code: "ha-no-failover", Severity: health.Warning, Kind: health.Resource, Object: r.Name,
-			What:   "cannot fail over, because no other host has a working interface in the network of " + slices.MinFunc(lacking, netip.Addr.Compare).String(),
-			Advice: "check the links and addresses of the other hosts"})
+		add(health.Condition{Code: catalog.HANoFailover, Kind: health.Resource, Object: r.Name,
+			What: "cannot fail over, because no other host has a working interface in the network of " + slices.MinFunc(lacking, netip.Addr.Compare).String()})
 	}
 }
 
@@ -230,7 +228,7 @@ func inNetworks(networks []netip.Prefix, ip netip.Addr) bool {
 // address in its network gets only a warning, because that may be intended. s.mu is held.
 func (s *Service) unpluggedStandbys(unplugged map[string]netip.Addr, add func(health.Condition)) {
 	for id, ip := range unplugged {
-		c := health.Condition{Code: "ha-node-isolated", Severity: health.Warning, Kind: health.Host, Object: s.nameOf(id),
+		c := health.Condition{Code: catalog.HANodeIsolated, Severity: health.Warning, Kind: health.Host, Object: s.nameOf(id),
 			What:   "{has|have} no address in the network of " + ip.String() + ", and cannot take over addresses there",
 			Advice: "check the host's link and address, or limit the resources to other hosts (shaman set --nodes)"}
 		for _, l := range s.sessions[id].links.GetLinks() {

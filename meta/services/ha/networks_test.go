@@ -7,6 +7,7 @@ import (
 	"testing"
 	"time"
 
+	"pstorage/internal/catalog"
 	"pstorage/meta/hapb"
 	"pstorage/meta/monitoring/health"
 )
@@ -33,7 +34,7 @@ func TestFaultsOfTheClientNetworkAreReported(t *testing.T) {
 			}
 			s.mu.Unlock()
 			var codes []string
-			l.conditions(func(c health.Condition) { codes = append(codes, c.Code) })
+			l.conditions(func(c health.Condition) { codes = append(codes, c.Code.String()) })
 			if !slices.Equal(slices.Compact(codes), strings.Fields(want)) {
 				t.Errorf("got %v, want %q", codes, want)
 			}
@@ -66,7 +67,7 @@ func TestAStandbyThatCouldNotTakeOverIsReported(t *testing.T) {
 			s.mu.Unlock()
 			var got []health.Severity
 			l.conditions(func(c health.Condition) {
-				if got = append(got, c.Severity); c.Code != "ha-node-isolated" || c.Object != "node-"+standby {
+				if got = append(got, c.Severity); c.Code != catalog.HANodeIsolated || c.Object != "node-"+standby {
 					t.Errorf("%s: %+v", name, c)
 				}
 			})
@@ -89,7 +90,7 @@ func TestAResourceOnSomeOfItsNetworksIsActiveAndFailsOver(t *testing.T) {
 			t.Errorf("%v", r)
 		}
 		var codes []string
-		l.conditions(func(c health.Condition) { codes = append(codes, c.Code) })
+		l.conditions(func(c health.Condition) { codes = append(codes, c.Code.String()) })
 		if got := slices.Compact(codes); !slices.Equal(got, []string{"ha-address-down", "ha-node-isolated"}) {
 			t.Errorf("conditions: %v", got)
 		}

@@ -10,6 +10,7 @@ import (
 	"strings"
 	"time"
 
+	"pstorage/internal/catalog"
 	"pstorage/meta/fsm"
 	"pstorage/meta/fsm/fsmpb"
 	"pstorage/meta/hapb"
@@ -196,7 +197,7 @@ func (s *Service) Conditions(v *fsm.View, add func(health.Condition)) {
 	}
 	for id, n := range s.nodes {
 		if s.life(id) == decide.Dead {
-			add(health.Condition{Code: "ha-node-silent", Severity: health.Degraded, Kind: health.Host, Object: n.GetSettings().GetName(), Planned: n.Drained,
+			add(health.Condition{Code: catalog.HANodeSilent, Kind: health.Host, Object: n.GetSettings().GetName(), Planned: n.Drained,
 				What:   "{is|are} not sending HA heartbeats. " + outlook,
 				Advice: "start pstorage-targetd on the host; if the host is permanently lost, run pstorage host remove " + n.GetSettings().GetName()})
 		}
@@ -209,18 +210,17 @@ func (s *Service) Conditions(v *fsm.View, add func(health.Condition)) {
 		c := health.Condition{Kind: health.Resource, Object: name}
 		switch status, why := s.statusOf(r); {
 		case s.stopObstacle(r) != "":
-			c.Code, c.Severity = "ha-resource-waiting", health.Blocked
+			c.Code, c.Severity = catalog.HAResourceWaiting, health.Blocked
 			c.What = "{is|are} waiting for a stop on node " + s.nameOf(r.Node) + ", which must precede the failover: " + s.stopObstacle(r)
 			c.Advice = `fix the cause, or run "systemctl reboot" on ` + s.nameOf(r.Node)
 			if status == hapb.Resource_BROKEN {
-				c.Code = "ha-resource-broken"
+				c.Code = catalog.HAResourceBroken
 			}
 		case status == hapb.Resource_BROKEN:
-			c.Code, c.Severity, c.What, c.Advice = "ha-resource-broken", health.Blocked, "{is|are} broken: "+why, "fix the cause; "+
-				"it is retried automatically, or at once by shaman cleanup-broken"
+			c.Code, c.Severity, c.What = catalog.HAResourceBroken, health.Blocked, "{is|are} broken: "+why
 		case status == hapb.Resource_WAITING:
-			c.Code, c.Severity, c.What = "ha-resource-waiting", health.Blocked, "{is|are} waiting for a node: "+why
-			c.Advice = `start or repair an eligible host, or make another one eligible with "pstorage shaman join", "undrain" or "set-roles"`
+			c.Code, c.Severity, c.What = catalog.HAResourceWaiting, health.Blocked, "{is|are} waiting for a node: "+why
+			c.Advice = c.Code.Row().Remedy
 		default:
 			if status == hapb.Resource_ACTIVE {
 				s.addressConditions(r, live, unplugged, add)
@@ -228,7 +228,7 @@ func (s *Service) Conditions(v *fsm.View, add func(health.Condition)) {
 			if _, fails := s.failing[name]; !fails {
 				continue
 			}
-			c.Code, c.Severity = "ha-resource-waiting", health.Blocked
+			c.Code, c.Severity = catalog.HAResourceWaiting, health.Blocked
 			c.What = "{has|have} failed on node " + s.nameOf(r.Node) + ": " + s.failure(r)
 		}
 		add(c)
@@ -240,7 +240,7 @@ func (s *Service) Conditions(v *fsm.View, add func(health.Condition)) {
 func (s *Service) unapprovedNodes(add func(health.Condition)) {
 	for _, n := range s.nodes {
 		if set := n.GetSettings(); set.GetUnapproved() && s.hasSecrets() {
-			add(health.Condition{Code: "ha-node-unapproved", Severity: health.Warning, Kind: health.Host, Object: set.GetName(),
+			add(health.Condition{Code: catalog.HANodeUnapproved, Kind: health.Host, Object: set.GetName(),
 				What:   "{has|have} joined without the admin role and cannot take over targets with CHAP accounts",
 				Advice: "approve the node from a host with the admin role: shaman set-roles " + cmp.Or(strings.Join(set.GetRoles(), ","), "all") + " -N " + set.GetName()})
 		}
@@ -254,9 +254,8 @@ func sharedVolumes(v *fsm.View, add func(health.Condition)) {
 	}
 	for volume, names := range v.SharedVolumes() {
 		for _, name := range names {
-			add(health.Condition{Code: "ha-volume-shared", Severity: health.Warning, Kind: health.Resource, Object: name,
-				What:   "{shares|share} " + volume + " with another resource, but only one host at a time can open it",
-				Advice: "keep the volume in one resource, and give the others a snapshot or a clone"})
+			add(health.Condition{Code: catalog.HAVolumeShared, Kind: health.Resource, Object: name,
+				What: "{shares|share} " + volume + " with another resource, but only one host at a time can open it"})
 		}
 	}
 }

@@ -6,6 +6,7 @@ import (
 	"slices"
 	"time"
 
+	"pstorage/internal/catalog"
 	"pstorage/internal/english"
 	"pstorage/meta/fsm"
 	"pstorage/meta/fsm/fsmpb"
@@ -215,7 +216,7 @@ func (s *Service) nodesWithoutStorage(add func(health.Condition)) {
 	for id, x := range s.sessions {
 		_, missed := s.storage.settledReach(x)
 		if missed = slices.DeleteFunc(missed, func(server string) bool { return !answers[server] }); len(missed) > 0 {
-			add(health.Condition{Code: "ha-node-isolated", Severity: health.Degraded, Kind: health.Host, Object: s.nameOf(id),
+			add(health.Condition{Code: catalog.HANodeIsolated, Kind: health.Host, Object: s.nameOf(id),
 				What:   "cannot send data to " + english.Names("chunk server", missed, len(missed)),
 				Advice: "check the routes, the firewall and the MTU between the hosts"})
 		}

@@ -3,6 +3,7 @@ package hosts
 import (
 	"time"
 
+	"pstorage/internal/catalog"
 	"pstorage/meta/config"
 	"pstorage/meta/fsm"
 	"pstorage/meta/metapb"
@@ -16,17 +17,16 @@ func (s *Service) Conditions(v *fsm.View, add func(health.Condition)) {
 	for _, a := range v.Absences().Hosts {
 		c := health.Condition{Severity: health.Warning, Kind: health.Host, Object: a.Name, Since: time.Unix(a.Since, 0), Planned: true}
 		if a.Removing {
-			c.Code, c.What = "host-removal", "{is|are} being removed"
-			c.Advice = `run "pstorage host list" to see the progress`
+			c.Code, c.What = catalog.HostRemoval, "{is|are} being removed"
 			add(c)
 			continue
 		}
-		c.Code, c.What = "host-maintenance", "{is|are} in maintenance"
+		c.Code, c.What = catalog.HostMaintenance, "{is|are} in maintenance"
 		c.Advice = `when the work is done, run "pstorage host maintenance ` + a.Name + ` off"`
 		add(c)
 		if limit := config.Parse(v.Config()).MaintenanceTimeout; limit > 0 && time.Since(c.Since) > limit {
 			c.Cause = c.Identity()
-			c.Code, c.Planned, c.Since = "host-maintenance-overdue", false, c.Since.Add(limit)
+			c.Code, c.Planned, c.Since = catalog.HostMaintenanceOverdue, false, c.Since.Add(limit)
 			c.What = "{has|have} been in maintenance for too long. Replicas on the host are not rebuilt if it is down"
 			add(c)
 		}
@@ -47,8 +47,7 @@ func twoMembers(all []*metapb.Mds, add func(health.Condition)) {
 			voters++
 		}
 	}
-	c := health.Condition{Code: "metadata-servers-two", Severity: health.Warning,
-		Advice: "add a third one with \"pstorage join\" on another host, which can be a small witness"}
+	c := health.Condition{Code: catalog.MetadataServersTwo}
 	switch {
 	case voters == 2:
 		c.What = "the cluster has two metadata servers, and stops if either one fails"

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"slices"
 
+	"pstorage/internal/catalog"
 	"pstorage/meta/fsm"
 	"pstorage/meta/fsm/fsmpb"
 	"pstorage/meta/leader"
@@ -61,13 +62,13 @@ func compareDiskKeys(recorded []*fsmpb.DiskKey, reported []*metapb.DiskKey, add 
 		c := health.Condition{Severity: health.Warning, Kind: health.Host, Object: k.Host}
 		switch i := slices.IndexFunc(all, func(o *metapb.DiskKey) bool { return o.Generation == k.Generation && o.Id != k.Id }); {
 		case i >= 0:
-			c.Code = "disk-key-diverged"
+			c.Code = catalog.DiskKeyDiverged
 			c.What = fmt.Sprintf("{has|have} a different disk key for generation %d (%.8s) than host %s (%.8s), so one exported key "+
 				"does not open all disks", k.Generation, k.Id, all[i].Host, all[i].Id)
 			c.Advice = `keep all exported keys for now, and run "pstorage disk-key rotate FILE" on every host with the export of host ` +
 				all[0].Host
 		case k.Generation < all[0].Generation:
-			c.Code = "disk-key-outdated"
+			c.Code = catalog.DiskKeyOutdated
 			c.What = fmt.Sprintf("{has|have} generation %d of the disk key, but the cluster has generation %d", k.Generation, all[0].Generation)
 			c.Advice = `keep the older exports, and run "pstorage disk-key rotate FILE" on the host{|s} with the export of host ` + all[0].Host
 		default:

@@ -87,7 +87,7 @@ func (s *site) exists(host string) bool {
 
 func (s *site) codes() (all []string) {
 	s.want(s.Leader().View(func(v *fsm.View) error {
-		s.Conditions(v, func(c health.Condition) { all = append(all, c.Code) })
+		s.Conditions(v, func(c health.Condition) { all = append(all, c.Code.String()) })
 		return nil
 	}), "")
 	return all

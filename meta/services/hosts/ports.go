@@ -15,6 +15,7 @@ import (
 	"golang.org/x/sync/errgroup"
 	"google.golang.org/grpc/peer"
 
+	"pstorage/internal/catalog"
 	"pstorage/meta/fsm"
 	"pstorage/meta/metapb"
 	"pstorage/meta/monitoring/daemons"
@@ -167,10 +168,9 @@ func (s *Service) testPorts(ctx context.Context) {
 func (w *portWatch) conditions(attached func(server uint32) bool, add func(health.Condition)) {
 	for p, b := range w.current() {
 		if b.count >= portFailures && attached(p.server) {
-			add(health.Condition{Code: "chunk-server-unreachable", Severity: health.Degraded, Kind: health.ChunkServer,
+			add(health.Condition{Code: catalog.ChunkServerUnreachable, Kind: health.ChunkServer,
 				Object: strconv.FormatUint(uint64(p.server), 10), Host: p.host,
-				What:   fmt.Sprintf("{sends|send} heartbeats, but host %s cannot connect to the data port (%s)", b.from, b.reason),
-				Advice: "allow all traffic between the hosts, and check their routes"})
+				What: fmt.Sprintf("{sends|send} heartbeats, but host %s cannot connect to the data port (%s)", b.from, b.reason)})
 		}
 	}
 }

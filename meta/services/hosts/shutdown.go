@@ -10,6 +10,7 @@ import (
 
 	"google.golang.org/protobuf/proto"
 
+	"pstorage/internal/catalog"
 	"pstorage/internal/english"
 	"pstorage/meta/fsm"
 	"pstorage/meta/fsm/fsmpb"
@@ -281,9 +282,8 @@ func missing(record, up *fsmpb.Shutdown) int {
 
 func (s *shutdown) condition(v *fsm.View, add func(health.Condition)) {
 	if record := fsm.Shutdown(v); record != nil {
-		add(health.Condition{Code: "cluster-shutdown", Severity: health.Warning, Since: time.Unix(record.Since, 0), Planned: true,
+		add(health.Condition{Code: catalog.ClusterShutdown, Since: time.Unix(record.Since, 0), Planned: true,
 			What: fmt.Sprintf("the cluster is shutting down or starting up. Rebuilds and failovers wait up to %s for all daemons to return",
-				english.Duration(bootTimeout)),
-			Advice: `start the hosts that "pstorage host list" shows as down, or run "pstorage shutdown --cancel" to continue without them`})
+				english.Duration(bootTimeout))})
 	}
 }

@@ -4,6 +4,7 @@ import (
 	"slices"
 	"time"
 
+	"pstorage/internal/catalog"
 	"pstorage/internal/english"
 	"pstorage/meta/fsm"
 	"pstorage/meta/monitoring/health"
@@ -19,8 +20,7 @@ func (d *Dispatcher) Conditions(_ *fsm.View, add func(health.Condition)) {
 	if stuck < 0 {
 		return
 	}
-	c := health.Condition{Code: "jobs-no-worker", Severity: health.Warning, What: d.kinds[stuck].Name + " jobs are due, but no host can run them",
-		Advice: "start or upgrade targetd on a host that has the admin role"}
+	c := health.Condition{Code: catalog.JobsNoWorker, What: d.kinds[stuck].Name + " jobs are due, but no host can run them"}
 	if hosts := d.refusedHosts(); len(hosts) > 0 {
 		c.What += ". The admin role is missing on " + english.Names("host", hosts[:min(len(hosts), 3)], len(hosts))
 	}
@@ -44,8 +44,7 @@ func (d *Dispatcher) stallCondition(add func(health.Condition)) {
 	if others := len(stalled) - 1; others > 0 {
 		what += ". " + english.Count(others, "other job") + english.Agree(others, " {has|have} stalled too")
 	}
-	add(health.Condition{Code: "job-stalled", Severity: health.Warning, What: what,
-		Advice: "check the job's repository or peer, its mount on that host, and its volume. The cluster keeps retrying"})
+	add(health.Condition{Code: catalog.JobStalled, What: what})
 }
 
 // LacksWorker reports whether it is certain that no host can run jobs of a kind.

@@ -1,6 +1,7 @@
 package targets
 
 import (
+	"pstorage/internal/catalog"
 	"pstorage/meta/fsm"
 	"pstorage/meta/monitoring/health"
 	"pstorage/meta/targetpb"
@@ -23,14 +24,14 @@ func (s *Service) Failures(v *fsm.View, add func(health.Condition)) {
 		c := health.Condition{Severity: health.Blocked, Kind: health.Target, Object: t.Name}
 		switch now, failure := s.stateOn(v, name, t, served, how, false); {
 		case now == targetpb.Target_FAILED && how == silent:
-			c.Code, c.What = "target-down", "{is|are} unavailable because host "+name+" is down"
+			c.Code, c.What = catalog.TargetDown, "{is|are} unavailable because host "+name+" is down"
 			c.Advice, c.Since = "start targetd on the host, or move the target to another host (iscsi move, or unregister "+
 				"--force and register)", s.lastSeen(t.Host)
 		case now == targetpb.Target_FAILED:
-			c.Code, c.What, c.Advice = "target-down", "{is|are} unavailable because of an error on host "+name+": "+failure,
+			c.Code, c.What, c.Advice = catalog.TargetDown, "{is|are} unavailable because of an error on host "+name+": "+failure,
 				"fix the cause, or move the target to another host (iscsi move)"
 		case failure != "":
-			c.Code, c.Severity, c.What = "target-portal-down", health.Degraded, "{has|have} portals that are down on host "+name+": "+failure
+			c.Code, c.Severity, c.What = catalog.TargetPortalDown, health.Degraded, "{has|have} portals that are down on host "+name+": "+failure
 		default:
 			continue
 		}

@@ -11,6 +11,7 @@ import (
 
 	"google.golang.org/grpc/peer"
 
+	"pstorage/internal/catalog"
 	"pstorage/meta/fsm"
 	"pstorage/meta/fsm/fsmpb"
 	"pstorage/meta/monitoring/health"
@@ -115,7 +116,7 @@ func (s *Service) refusedHosts() (out []*targetpb.RefusedHost) {
 // Duplicates reports the refused hosts for the cluster's health.
 func (s *Service) Duplicates(_ *fsm.View, add func(health.Condition)) {
 	for _, r := range s.refusedHosts() {
-		add(health.Condition{Code: "host-duplicate", Severity: health.Warning, Kind: health.Host, Object: placed(r.Host), What: r.What, Advice: r.Advice})
+		add(health.Condition{Code: catalog.HostDuplicate, Kind: health.Host, Object: placed(r.Host), What: r.What, Advice: r.Advice})
 	}
 }
 

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"slices"
 
+	"pstorage/internal/catalog"
 	"pstorage/meta/fsm"
 	"pstorage/meta/fsm/fsmpb"
 	"pstorage/meta/monitoring/health"
@@ -113,8 +114,8 @@ func (s *Service) exposures(v *fsm.View, targets []*fsmpb.Target, add func(healt
 		return
 	}
 	for _, name := range s.liveWithout(enforceGroups) {
-		add(health.Condition{Code: "targetd-too-old", Severity: health.Warning, Kind: health.Host, Object: name,
-			What: "{runs|run} a targetd that is too old to " + enforceGroups.what, Advice: "upgrade or stop it"})
+		add(health.Condition{Code: catalog.TargetdTooOld, Kind: health.Host, Object: name,
+			What: "{runs|run} a targetd that is too old to " + enforceGroups.what})
 	}
 }
 

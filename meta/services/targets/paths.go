@@ -7,6 +7,7 @@ import (
 	"strings"
 	"time"
 
+	"pstorage/internal/catalog"
 	"pstorage/internal/english"
 	"pstorage/meta/fsm"
 	"pstorage/meta/fsm/fsmpb"
@@ -153,11 +154,11 @@ func (s *Service) withMostInitiators(t *fsmpb.Target) (hosts []string) {
 // pathConditions reports what a started target that spans hosts lacks apart from its owner.
 func (s *Service) pathConditions(v *fsm.View, t *fsmpb.Target, add func(health.Condition)) {
 	if failures := s.standbyFailures(v, t); failures != "" {
-		add(health.Condition{Code: "target-standby-down", Severity: health.Degraded, Kind: health.Target, Object: t.Name,
-			What: "{has|have} standby paths that do not work: " + failures, Advice: "fix the cause, or remove the portals (iscsi set -a)"})
+		add(health.Condition{Code: catalog.TargetStandbyDown, Kind: health.Target, Object: t.Name,
+			What: "{has|have} standby paths that do not work: " + failures})
 	}
 	if names := s.strandedInitiators(t); len(names) > 0 {
-		add(health.Condition{Code: "target-no-active-path", Severity: health.Degraded, Kind: health.Target, Object: t.Name,
+		add(health.Condition{Code: catalog.TargetNoActivePath, Kind: health.Target, Object: t.Name,
 			What:   "{has|have} only standby paths from " + english.Names("initiator", names, len(names)),
 			Advice: "log in to all portals, check the network to host " + s.nameOf(v, t.Host) + ", or move the target (shaman move-to)"})
 	}
@@ -168,7 +169,7 @@ func (s *Service) pathConditions(v *fsm.View, t *fsmpb.Target, add func(health.C
 		}
 	}
 	if len(outside) > 0 {
-		add(health.Condition{Code: "target-no-failover", Severity: health.Warning, Kind: health.Target, Object: t.Name,
-			What: "cannot fail over to or from " + english.Names("host", outside, len(outside)), Advice: "run shaman join there"})
+		add(health.Condition{Code: catalog.TargetNoFailover, Kind: health.Target, Object: t.Name,
+			What: "cannot fail over to or from " + english.Names("host", outside, len(outside))})
 	}
 }

@@ -40,7 +40,7 @@ func (r *registry) span(nodes ...*nodeProcess) {
 
 func (r *registry) hasCondition(code string) (has bool) {
 	_ = r.leader.View(func(v *fsm.View) error {
-		r.Failures(v, func(c health.Condition) { has = has || c.Code == code })
+		r.Failures(v, func(c health.Condition) { has = has || c.Code.String() == code })
 		return nil
 	})
 	return has

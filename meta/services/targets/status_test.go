@@ -88,7 +88,7 @@ func TestATargetThatIsToRunAndDoesNotIsToldWithTheHealth(t *testing.T) {
 			if code == "" && len(all) == 0 {
 				return
 			}
-			if len(all) != 1 || all[0].Code != code || all[0].Severity != severity || !strings.Contains(all[0].What, words) {
+			if len(all) != 1 || all[0].Code.String() != code || all[0].Severity != severity || !strings.Contains(all[0].What, words) {
 				t.Errorf("%+v: want %s, %s", all, code, words)
 			}
 		}

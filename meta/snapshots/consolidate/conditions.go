@@ -3,6 +3,7 @@ package consolidate
 import (
 	"strings"
 
+	"pstorage/internal/catalog"
 	"pstorage/meta/fsm"
 	"pstorage/meta/monitoring/health"
 )
@@ -15,8 +16,7 @@ func (e *Engine) Conditions(_ *fsm.View, add func(health.Condition)) {
 		return
 	}
 	for _, path := range *paths {
-		add(health.Condition{Code: "compaction-no-space", Severity: health.Warning, Kind: health.Volume, Object: strings.TrimPrefix(path, "/"),
-			What:   "{has|have} a deleted snapshot that cannot be compacted, because the cluster has too little free space to copy the data still in use",
-			Advice: "add chunk servers, or delete volumes or snapshots"})
+		add(health.Condition{Code: catalog.CompactionNoSpace, Kind: health.Volume, Object: strings.TrimPrefix(path, "/"),
+			What: "{has|have} a deleted snapshot that cannot be compacted, because the cluster has too little free space to copy the data still in use"})
 	}
 }

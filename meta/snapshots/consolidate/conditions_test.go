@@ -9,6 +9,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"pstorage/internal/catalog"
 	"pstorage/meta/fsm"
 	"pstorage/meta/fsm/fsmpb"
 	"pstorage/meta/metapb"
@@ -67,7 +68,7 @@ func TestAConditionNamesAVolumeWhileItsCompactionLacksSpace(t *testing.T) {
 		go e.Run(ctx)
 		defer func() { cancel(); <-e.Done() }()
 		reported := func() (found bool) {
-			e.Conditions(nil, func(c health.Condition) { found = c.Code == "compaction-no-space" && c.Object == "demo" })
+			e.Conditions(nil, func(c health.Condition) { found = c.Code == catalog.CompactionNoSpace && c.Object == "demo" })
 			return found
 		}
 

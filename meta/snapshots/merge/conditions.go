@@ -5,6 +5,7 @@ import (
 	"strings"
 	"time"
 
+	"pstorage/internal/catalog"
 	"pstorage/meta/fsm"
 	"pstorage/meta/monitoring/health"
 )
@@ -42,12 +43,12 @@ func (e *Engine) Conditions(v *fsm.View, add func(health.Condition)) {
 		if v.Node(file) == nil {
 			continue
 		}
-		c := health.Condition{Code: "merge-stalled", Severity: health.Warning, Kind: health.Volume, Object: strings.TrimPrefix(v.Path(v.VolumeOf(file)), "/"),
+		c := health.Condition{Code: catalog.MergeStalled, Kind: health.Volume, Object: strings.TrimPrefix(v.Path(v.VolumeOf(file)), "/"),
 			What: "{has|have} deleted snapshots that still count toward the snapshot limit, because "}
 		switch {
 		case o.down:
 			c.What += fmt.Sprintf("chunk server %d is down", o.server)
-			c.Advice = "start the chunk server, or remove it with rm-cs -f if it is permanently lost"
+			c.Advice = fmt.Sprintf(`start the chunk server, or run "pstorage disk remove %d" on its host if its disk is lost`, o.server)
 		case o.old:
 			c.What, c.Advice = c.What+"a chunk server is too old to merge them", "upgrade all chunk servers"
 		default:

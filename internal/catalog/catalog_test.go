@@ -1,0 +1,184 @@
+package catalog
+
+import (
+	"go/ast"
+	"go/parser"
+	"go/token"
+	"go/types"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"reflect"
+	"regexp"
+	"slices"
+	"strings"
+	"testing"
+)
+
+const (
+	moduleDir = "../../"
+	docsDir   = moduleDir + "docs/"
+)
+
+func read(t *testing.T, path string) string {
+	t.Helper()
+	text, err := os.ReadFile(path)
+	if err != nil {
+		t.Fatal(err)
+	}
+	return string(text)
+}
+
+func TestEachRowIsComplete(t *testing.T) {
+	for _, r := range Rows() {
+		if !regexp.MustCompile(`^[a-z]+(-[a-z]+)*$`).MatchString(r.Code) || len(r.Severities) == 0 || !strings.HasSuffix(r.Meaning, ".") ||
+			r.Remedy == "" || r.Runbook == "" || !slices.ContainsFunc(sections, func(s section) bool { return s.system == r.System }) {
+			t.Errorf("incomplete: %+v", r)
+		}
+		for _, other := range append([]string{r.Event.Becomes}, r.Event.HiddenBy...) {
+			if _, known := Lookup(other); !known && other != "" {
+				t.Errorf("%s refers to %s, which has no row", r.Code, other)
+			}
+		}
+	}
+}
+
+func TestEachRunbookExists(t *testing.T) {
+	for _, r := range Rows() {
+		page, anchor, _ := strings.Cut(r.Runbook, "#")
+		text, err := os.ReadFile(docsDir + page)
+		if err != nil {
+			t.Errorf("%s: %v", r.Code, err)
+		} else if anchor != "" && !slices.Contains(anchors(string(text)), anchor) {
+			t.Errorf("%s: %s has no heading #%s", r.Code, page, anchor)
+		}
+	}
+}
+
+func anchors(page string) (all []string) {
+	for _, title := range matches(`(?m)^#+ +(.+)$`, page) {
+		all = append(all, strings.ReplaceAll(regexp.MustCompile(`[^\pL\pN _-]`).ReplaceAllString(strings.ToLower(title), ""), " ", "-"))
+	}
+	return all
+}
+
+// matches returns what the first group of a pattern matches in a text.
+func matches(pattern, text string) (all []string) {
+	for _, found := range regexp.MustCompile(pattern).FindAllStringSubmatch(text, -1) {
+		all = append(all, found[1])
+	}
+	return all
+}
+
+// The compiler refuses a Code that is not from this package, as long as the type is opaque. That
+// leaves the zero value, which a source gets if it forgets the field.
+func TestNoConditionCanBeRaisedWithoutARow(t *testing.T) {
+	if code := reflect.TypeFor[Code](); code.Kind() != reflect.Struct || code.NumField() != 1 || code.Field(0).IsExported() {
+		t.Errorf("other packages can create a %v", code)
+	}
+	literals := 0
+	eachSource(t, func(path string, f *ast.FuncDecl) {
+		setsCode, lacksCode := false, false
+		ast.Inspect(f, func(n ast.Node) bool {
+			switch n := n.(type) {
+			case *ast.AssignStmt:
+				setsCode = setsCode || slices.ContainsFunc(n.Lhs, func(e ast.Expr) bool { return strings.HasSuffix(types.ExprString(e), ".Code") })
+			case *ast.CompositeLit:
+				if n.Type != nil && types.ExprString(n.Type) == "health.Condition" {
+					literals++
+					lacksCode = lacksCode || !slices.ContainsFunc(n.Elts, isCodeField)
+				}
+			}
+			return true
+		})
+		if lacksCode && !setsCode {
+			t.Errorf("%s: %s creates a condition without a code", path, f.Name)
+		}
+	})
+	if literals < 50 {
+		t.Errorf("only %d conditions were found in the source", literals)
+	}
+}
+
+func isCodeField(e ast.Expr) bool {
+	field, keyed := e.(*ast.KeyValueExpr)
+	return keyed && types.ExprString(field.Key) == "Code"
+}
+
+// eachSource visits the functions of the product's files that create conditions.
+func eachSource(t *testing.T, visit func(path string, f *ast.FuncDecl)) {
+	for _, dir := range []string{"admin", "cli", "meta"} {
+		err := filepath.WalkDir(moduleDir+dir, func(path string, _ fs.DirEntry, err error) error {
+			if err != nil || !strings.HasSuffix(path, ".go") || strings.HasSuffix(path, "_test.go") || !strings.Contains(read(t, path), "health.Condition{") {
+				return err
+			}
+			file, err := parser.ParseFile(token.NewFileSet(), path, nil, parser.SkipObjectResolution)
+			if err != nil {
+				return err
+			}
+			for _, d := range file.Decls {
+				if f, isFunc := d.(*ast.FuncDecl); isFunc {
+					visit(path, f)
+				}
+			}
+			return nil
+		})
+		if err != nil {
+			t.Fatal(err)
+		}
+	}
+}
+
+func TestTheAlertRulesAgreeWithTheCatalog(t *testing.T) {
+	covered := map[string]bool{}
+	for _, rule := range strings.Split(read(t, docsDir+"prometheus/alerts.yml"), "- alert: ")[1:] {
+		name, _, _ := strings.Cut(rule, "\n")
+		for _, code := range alternatives(`condition[=!]~?"([^"]+)"`, rule) {
+			if _, known := Lookup(code); !known {
+				t.Errorf("%s: there is no condition %s", name, code)
+			}
+		}
+		if !strings.Contains(rule, "pstorage_mds_conditions") {
+			continue
+		}
+		only, except := alternatives(`condition=~?"([^"]+)"`, rule), alternatives(`condition![=~]"([^"]+)"`, rule)
+		severities := alternatives(`severity=~?"([^"]+)"`, rule)
+		want := "{{ $labels.condition }}"
+		if !strings.Contains(rule, "by (job, condition)") {
+			want = strings.Join(only, "|")
+		}
+		if !strings.Contains(rule, `remedy: "conditions.md#`+want+`"`) {
+			t.Errorf("%s does not link to conditions.md#%s", name, want)
+		}
+		for _, r := range Rows() {
+			for _, s := range r.Severities {
+				if (only == nil || slices.Contains(only, r.Code)) && !slices.Contains(except, r.Code) && (severities == nil || slices.Contains(severities, string(s))) {
+					covered[r.Code+" "+string(s)] = true
+				}
+			}
+		}
+	}
+	for _, r := range Rows() {
+		for _, s := range r.Severities {
+			if s != Unknown && !covered[r.Code+" "+string(s)] && !slices.Contains(withoutAlert, r.Code) {
+				t.Errorf("no alert fires for %s with the severity %s", r.Code, s)
+			}
+		}
+	}
+}
+
+// withoutAlert has the conditions whose alerts use a metric that names the object, and those that
+// an administrator has brought about.
+var withoutAlert = []string{
+	"backup-failed", "blocks-lost", "chunk-server-down", "chunk-server-offline", "chunks-degraded", "disk-slow", "disk-smart", "ha-node-silent",
+	"metadata-server-down", "shards-missing", "volume-doubtful",
+	"host-maintenance", "host-removal",
+}
+
+// alternatives returns the values of the label matchers that a pattern finds.
+func alternatives(pattern, rule string) (all []string) {
+	for _, list := range matches(pattern, rule) {
+		all = append(all, strings.Split(list, "|")...)
+	}
+	return all
+}
