@@ -35,6 +35,7 @@ func adviseOnDamage(err error) error {
 	if !errors.Is(err, raftstore.ErrCorrupt) && !errors.Is(err, ErrIdentity) && !errors.Is(err, ErrProtection) {
 		return err
 	}
-	return fmt.Errorf("%w. If the other metadata servers have a quorum, replace this one with rm-mds and make-mds. "+
+	return fmt.Errorf("%w. If the other metadata servers have a quorum, remove this one with \"pstorage rm-mds ID\", "+
+		"and create another with \"pstorage join\" (make-mds after a manual setup). "+
 		"Otherwise, run mds-recover on the newest directory or backup that mds-dump can read", err)
 }

@@ -118,7 +118,7 @@ func (s *Server) present(ctx context.Context, c *client.Client) {
 func (s *Server) removedError() error { return removedError(s.config.Dir, s.identity) }
 
 func removedError(dir string, id *identity) error {
-	return fmt.Errorf("metadata server %d of cluster %s: %w; the contents of %s are obsolete (make-mds creates a new server in an empty directory)",
+	return fmt.Errorf("metadata server %d of cluster %s: %w; the contents of %s are obsolete (join or make-mds creates a new server in an empty directory)",
 		id.Node, id.Cluster, fsm.ErrRemoved, dir)
 }
 

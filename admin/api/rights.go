@@ -67,7 +67,7 @@ func digest(secret string) string { return string(new(sha256.Sum256([]byte(secre
 // authenticate verifies a token. Failures are limited by address, but never lock out a
 // valid token from the same address.
 func (a *API) authenticate(ctx context.Context, secret, address string) (*caller, error) {
-	refusal := problem(admin.Unauthenticated, `send a token in the header "Authorization: Bearer TOKEN"; pstorage api-token creates one`)
+	refusal := problem(admin.Unauthenticated, `send a token in the header "Authorization: Bearer TOKEN"; "pstorage api-token create" creates one`)
 	if secret != "" {
 		token, err := a.admin.VerifyAPIToken(ctx, secret)
 		if err == nil {

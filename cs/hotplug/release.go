@@ -31,7 +31,7 @@ func (d *Daemon) release(dir string, log *slog.Logger) {
 		log.Error("cannot unmount the disk", "dir", dir, "error", err)
 		return
 	}
-	log.Info("disk released; its chunk server remains in the cluster until you run rm-cs", "dir", dir)
+	log.Info("disk released; its chunk server remains in the cluster until you run pstorage disk remove", "dir", dir)
 }
 
 // unmount unmounts a disk whose chunk server was stopped. If others still use it, it is detached

@@ -43,7 +43,7 @@ var (
 	// ErrUnknownServer: no chunk server has the number.
 	ErrUnknownServer = reason.New(codes.NotFound, "UNKNOWN_SERVER", "no such chunk server")
 	// ErrDropped: the chunk server was removed; its number is never given again.
-	ErrDropped = reason.New(codes.FailedPrecondition, "DROPPED", "it was removed from the cluster; create a new one with make-cs")
+	ErrDropped = reason.New(codes.FailedPrecondition, "DROPPED", `it was removed from the cluster; create a new one with "pstorage disk add"`)
 	// ErrUnknownMember: no metadata server has the number, or ever had.
 	ErrUnknownMember = reason.New(codes.NotFound, "UNKNOWN_MEMBER", "no such metadata server")
 	// ErrRemoved: the metadata server was removed; its number is never given again.
