@@ -59,10 +59,11 @@ func (k *Checks) diskErrors(server uint32) uint64 {
 }
 
 // describeFault says which device of a chunk server has failed, and how to replace it. The reason
-// of a fault begins with the directory whose test write has failed.
+// of a fault begins with the directory whose test write has failed: that of the store, which is
+// below the server's own, or that of the journal.
 func (k *Checks) describeFault(c *health.Condition, s *fsmpb.Server, fault *metapb.DiskFault) {
 	own, data, journal := s.Generation.GetFolder(), k.Disk(s.Id, "chunks"), k.Disk(s.Id, "journal")
-	elsewhere := own != "" && strings.HasPrefix(fault.Reason, "/") && !strings.HasPrefix(fault.Reason, own+":")
+	elsewhere := own != "" && strings.HasPrefix(fault.Reason, "/") && !strings.HasPrefix(fault.Reason, own+"/")
 	state, retry := "failed", "If the device works again, restart the chunk server instead"
 	if fault.Hangs {
 		state, retry = "hung", "If the device responds again, the chunk server resumes by itself"

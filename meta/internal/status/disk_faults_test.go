@@ -16,11 +16,11 @@ func TestAFaultNamesTheDeviceThatHasIt(t *testing.T) {
 		fault        *metapb.DiskFault
 		what, advice string
 	}{
-		{both, &metapb.DiskFault{Reason: "/d/cs: broken"}, "a failed disk, sdb: /d/cs: broken", "disk replace 1025"},
-		{both, &metapb.DiskFault{Reason: "/d/cs: slow", Hangs: true}, "a hung disk, sdb: /d/cs: slow", "resumes by itself"},
+		{both, &metapb.DiskFault{Reason: "/d/cs/store: broken"}, "a failed disk, sdb: /d/cs/store: broken", "disk replace 1025"},
+		{both, &metapb.DiskFault{Reason: "/d/cs/store: slow", Hangs: true}, "a hung disk, sdb: /d/cs/store: slow", "resumes by itself"},
 		{both, &metapb.DiskFault{Reason: "/ssd/j: broken"}, "a failed journal disk, nvme0n1: /ssd/j: broken", "configure-cs -r /d/cs -d"},
 		{both, &metapb.DiskFault{Reason: "the database is broken"}, "a failed disk, sdb: the database is broken", "disk replace 1025"},
-		{nil, &metapb.DiskFault{Reason: "/d/cs: broken"}, "a failed disk: /d/cs: broken", "disk replace 1025"},
+		{nil, &metapb.DiskFault{Reason: "/d/cs/store: broken"}, "a failed disk: /d/cs/store: broken", "disk replace 1025"},
 	} {
 		var got health.Condition
 		k := Checks{Disk: func(_ uint32, use string) string { return c.disks[use] }}

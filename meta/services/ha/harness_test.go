@@ -456,7 +456,10 @@ func (b *box) obey() {
 // conditions calls add for each condition that the service reports.
 func (l *lab) conditions(add func(health.Condition)) {
 	s := l.now()
-	if err := s.leader.View(func(v *fsm.View) error { s.Conditions(v, add); return nil }); err != nil {
+	if err := s.leader.View(func(v *fsm.View) error {
+		s.Conditions(v, func(c health.Condition) { add(c.WithDefaults()) })
+		return nil
+	}); err != nil {
 		l.t.Fatal(err)
 	}
 }
