@@ -9,6 +9,7 @@ import (
 
 	"pstorage/meta/fsm/fsmpb"
 	"pstorage/meta/leader"
+	"pstorage/meta/metapb"
 )
 
 // The leader proposes snapshots in its own context, while their client waits.
@@ -25,6 +26,16 @@ func TestAProposalThatEndsWithItsLeaderSendsTheClientToTheNextOne(t *testing.T) 
 		l.Close()
 		if after := code(); before != codes.Canceled || after != codes.Unavailable {
 			t.Errorf("%v while it leads, and %v afterward", before, after)
+		}
+	})
+}
+
+func TestALeaderThatHasEndedLeavesTheStatusToTheNextOne(t *testing.T) {
+	watch(t, func(w *watched) {
+		l := w.Leader()
+		l.Close()
+		if reply, err := l.Status(t.Context(), &metapb.StatusRequest{}); status.Code(err) != codes.Unavailable {
+			t.Errorf("%v, with the conditions %v", err, reply.GetConditions())
 		}
 	})
 }

@@ -36,6 +36,9 @@ func (l *Leader) Status(_ context.Context, in *metapb.StatusRequest) (*metapb.St
 		}
 		return nil
 	})
+	if l.alive.Err() != nil { // Close ends the sessions, so all chunk servers would seem to be down
+		return nil, Status(ErrDeposed)
+	}
 	return out, Status(err)
 }
 
