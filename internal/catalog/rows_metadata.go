@@ -43,13 +43,13 @@ var (
 		Event:   Event{Ended: "the duplicate is no longer running"},
 	})
 	MetadataRecovered = define(Row{
-		Code: "metadata-recovered", System: Journal, Severities: []Severity{Failure, Unknown}, Runbook: "troubleshooting/metadata.md", Transient: true,
+		Code: "metadata-recovered", System: Journal, Severities: []Severity{Failure, Unknown}, Runbook: "troubleshooting/quorum.md", Transient: true,
 		Meaning: "After mds-recover, the cluster waits for all chunk servers to report their replicas. Volumes cannot be opened until they have.",
 		Remedy:  `start the chunk servers that are down. Drop those that are permanently lost with "pstorage rm-cs -f ID"`,
 		Event:   Event{Level: Error, Together: true, Ended: "the recovered metadata is reconciled, and volumes can be opened"},
 	})
 	RecoveryUnaccepted = define(Row{
-		Code: "recovery-unaccepted", System: Journal, Severities: []Severity{Warning}, Runbook: "troubleshooting/metadata.md",
+		Code: "recovery-unaccepted", System: Journal, Severities: []Severity{Warning}, Runbook: "troubleshooting/quorum.md",
 		Meaning: "The result of mds-recover has not been accepted. No space is freed, and mirrors and rebalancing are paused.",
 		Remedy:  `check the doubtful volumes, and then run "pstorage accept-recovery"`,
 		Event:   Event{Ended: "deletions, mirrors and rebalancing have resumed"},
