@@ -1,5 +1,5 @@
 # make run       Run a complete cluster in one process, with its data in ./.data (or DATA=DIR).
-# make test      Run the short tests. They need only Go, and no root.
+# make test      Run the short tests of the core. They need only Go, and no root.
 # make test-all  Run the same tests as CI. This installs the required tools with apt.
 # make help      List all targets.
 
@@ -39,7 +39,7 @@ INSTALL_FILES = $(if $(GOARCH),GOARCH= $(GO) run -trimpath -ldflags '$(LDFLAGS)'
 RELOAD = if [ -z "$(DESTDIR)" ] && [ -d /run/systemd/system ] && [ $$(id -u) = 0 ]; then systemctl daemon-reload; fi
 
 .PHONY: help build run proto docs install uninstall packages image clean
-.PHONY: test quick test-all test-deps lint test-unit test-sim test-e2e test-race test-soak test-release
+.PHONY: test quick test-all test-deps lint test-other test-unit test-sim test-e2e test-race test-soak test-release
 .PHONY: test-compat-0.4 test-compat-0.5 test-arm64
 .PHONY: soak race seeds fuzz sim replay sim-bugs model bench judge interop
 # Tests in real time must not share the machine with another tier.
@@ -56,18 +56,19 @@ build:
 run: build
 	@$(PROGRAM) up --data $(DATA) $(ARGS)
 
-## test       Run the short tests, without root or other tools. ONLY=REGEXP selects packages.
+## test       Run the short tests of the core, without root or other tools. ONLY=REGEXP selects any packages.
 test quick:
-	@$(RUN_TIER) short
+	@$(RUN_TIER) short $(if $(value ONLY),other)
 
 ## test-all   Run all tiers in sequence, as CI does, and each test once. make -k continues after a failure.
 test-all: REST = 1
-test-all: test test-deps lint test-unit test-race test-sim test-e2e test-soak
+test-all: test test-other test-deps lint test-unit test-race test-sim test-e2e test-soak
 
 ## test-deps  Install the tools that the other tiers need (uses apt and sudo).
 test-deps:
 	@itest/install-tools
 
+## test-other Run the short tests of the packages that make test leaves out. They also need only Go.
 ## test-unit  Run all unit tests at full size.
 ## test-sim   Run the simulations, the models and the planted bugs, with fixed seeds.
 ## test-e2e   Test real daemons with real clients, a browser and old releases (as root).
@@ -75,7 +76,7 @@ test-deps:
 ## test-release  Run the tests that are too slow for CI (itest/runner/release-tests.txt), and the next three.
 ## test-compat-0.4, test-compat-0.5  Run that release's end-to-end tests against today's binary.
 ## test-arm64 Test the formats and the daemons for arm64 (requires qemu-user).
-test-unit test-sim test-e2e test-race test-release test-compat-0.4 test-compat-0.5 test-arm64: test-%:
+test-other test-unit test-sim test-e2e test-race test-release test-compat-0.4 test-compat-0.5 test-arm64: test-%:
 	@$(RUN_TIER) $*
 
 ## test-soak  Run each step of the soak test once, with one guest and a fixed seed (as root).

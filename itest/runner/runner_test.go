@@ -56,6 +56,21 @@ func TestNewPackagesRunInFullExactlyOnce(t *testing.T) {
 	}
 }
 
+// Some release tests have no other representative in CI than their own short form.
+func TestEachUnitPackageIsInOneShortStage(t *testing.T) {
+	for _, dir := range []string{"", "new", "admin/api", "cs", "cs/new", "meta", "meta/fsm", "itest/lint", "itest/new"} {
+		var stages []string
+		for _, s := range slices.Concat(tiers["short"], tiers["other"]) {
+			if s.packages(dir) {
+				stages = append(stages, s.name)
+			}
+		}
+		if len(stages) != 1 || !slices.Contains(unit.follows, stages[0]) {
+			t.Errorf("package %q is in the stages %v, want one of %v", dir, stages, unit.follows)
+		}
+	}
+}
+
 func TestPlantedTestsAreFoundByTheirBuildTag(t *testing.T) {
 	const source = "package p\nfunc TestMain(m *testing.M) {}\nfunc TestA(t *testing.T) {}\nfunc helper() {}\nfunc FuzzB(f *testing.F) {}\n"
 	for header, planted := range map[string]bool{"": false, "//go:build plantedbugs\n\n": true} {

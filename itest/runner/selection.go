@@ -63,9 +63,11 @@ func (r *runner) narrow(s stage, j job) (job, bool) {
 		return j, len(slow) > 0
 	}
 	j.skip = slow
-	if r.rest && s.follows != "" {
-		log, _ := os.ReadFile(j.logFile(s.follows)) // without one, all tests run
-		j.skip = append(j.skip, completed(string(log))...)
+	if r.rest {
+		for _, earlier := range s.follows {
+			log, _ := os.ReadFile(j.logFile(earlier)) // without one, all tests run
+			j.skip = append(j.skip, completed(string(log))...)
+		}
 	}
 	return j, slices.ContainsFunc(j.tests, func(t test) bool {
 		return (j.only == "" || j.only == t.name) && !slices.Contains(j.skip, t.name)

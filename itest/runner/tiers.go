@@ -24,8 +24,8 @@ type stage struct {
 	daemons bool
 	// product is the build of that binary, if it is for another processor.
 	product *build
-	// follows is the short stage that runs the same tests, or some of them.
-	follows string
+	// follows lists the short stages that run the same tests, or some of them.
+	follows []string
 	// release stages run the tests that all others leave out.
 	release bool
 	// version is the release whose tests the stage runs in place of today's.
@@ -44,12 +44,13 @@ var (
 )
 
 var (
-	unit        = stage{name: "unit", packages: isUnit, follows: "short-unit", budget: 7 * time.Minute}
-	sim         = stage{name: "sim", packages: isSimulation, tests: everyTest, flags: oneProcessor, follows: "short-sim", budget: 5 * time.Minute}
+	unit        = stage{name: "unit", packages: isUnit, follows: []string{"short-core", "short-other"}, budget: 7 * time.Minute}
+	sim         = stage{name: "sim", packages: isSimulation, tests: everyTest, flags: oneProcessor, follows: []string{"short-sim"}, budget: 5 * time.Minute}
 	plantedBugs = stage{name: "planted-bugs", packages: not(under("itest/model")), tests: plantsBugs, build: plantedBuild,
 		flags: oneProcessor, budget: 30 * time.Second}
 	e2ePrograms = stage{name: "e2e-programs", packages: isEndToEnd, tests: buildsProgram, daemons: true}
-	e2e         = stage{name: "e2e", packages: isEndToEnd, flags: []string{"-test.parallel=3"}, daemons: true, follows: "smoke", budget: 11 * time.Minute}
+	e2e         = stage{name: "e2e", packages: isEndToEnd, flags: []string{"-test.parallel=3"}, daemons: true,
+		follows: []string{"smoke"}, budget: 11 * time.Minute}
 )
 
 // quickCompat is what CI runs of the tests of 0.4: the examples of its manual, and the commands
@@ -60,10 +61,11 @@ var quickCompat = testsOf("0.4", "TestTheManualsExamplesWork", "TestBadInputIsAU
 
 var tiers = map[string][]stage{
 	"short": {
-		{name: "short-unit", packages: isUnit, short: true, onlyGo: true, budget: 160 * time.Second},
+		{name: "short-core", packages: isCore, short: true, onlyGo: true, budget: 60 * time.Second},
 		{name: "short-sim", packages: under("itest/sim"), tests: everyTest, flags: oneProcessor, short: true, onlyGo: true, budget: 30 * time.Second},
 		{name: "smoke", packages: under("itest/smoke"), short: true, onlyGo: true, daemons: true},
 	},
+	"other":    {{name: "short-other", packages: isOther, short: true, onlyGo: true, budget: 100 * time.Second}},
 	"unit":     {unit},
 	"sim":      {sim, plantedBugs},
 	"e2e":      {e2ePrograms, e2e, quickCompat},
@@ -77,7 +79,7 @@ var tiers = map[string][]stage{
 }
 
 func (s stage) forRelease() stage {
-	s.name, s.release, s.follows, s.budget = "release-"+s.name, true, "", 0
+	s.name, s.release, s.follows, s.budget = "release-"+s.name, true, nil, 0
 	return s
 }
 
@@ -85,10 +87,15 @@ var (
 	isSimulation = under("itest/sim", "itest/model")
 	isEndToEnd   = under("itest/e2e", "itest/harness", "itest/smoke")
 	isConcurrent = under("blockstore", "cs", "ha", "meta/leader", "meta/chunks/sessions", "meta/internal", "target")
+	// isCore selects the packages that store and serve data, and the linter. Compiling and linking the
+	// tests of all others would almost double the time of a first make test.
+	isCore = under("blockstore", "cs", "meta/chunks", "meta/fsm", "meta/leader", "meta/raft", "meta/snapshots", "ploop", "target", "itest/lint")
 )
 
 // isUnit takes all remaining packages, so that a new one cannot be left out.
 func isUnit(dir string) bool { return !isSimulation(dir) && !isEndToEnd(dir) }
+
+func isOther(dir string) bool { return isUnit(dir) && !isCore(dir) }
 
 func everyTest(test) bool { return true }
 
