@@ -6,6 +6,8 @@ import (
 	"testing"
 	"time"
 
+	"google.golang.org/grpc/codes"
+
 	"pstorage/meta/metapb"
 	"pstorage/meta/metatest"
 	"pstorage/meta/monitoring/health"
@@ -40,6 +42,20 @@ func TestSpaceIsWhatServersCanTakeOfAFileWithItsReplicas(t *testing.T) {
 		}
 		if got[1].Used != 0 || got[1].Available != 3<<40-2*used {
 			t.Errorf("two replicas: %v", got[1])
+		}
+	})
+}
+
+func TestUsedSpaceIncludesTheChunksFromBeforeARollback(t *testing.T) {
+	play(t, 3, func(t *testing.T, c *metatest.Cluster, _ []*metatest.Server) {
+		a := newHolder(t, c, 'a', "/f")
+		a.Allocate(3)
+		snapshot := taken(t, c, 1, "/f")
+		a.shut(t, true)
+		time.Sleep(3 * time.Second)
+		now := switchTo(t, c, snapshot, a.File, codes.OK)
+		if got := spaceOf(t, c, now.Id); len(got) != 1 || got[0].Used != 3*metatest.ReplicaBytes {
+			t.Errorf("three chunks were written before the rollback: %v", got)
 		}
 	})
 }
