@@ -243,6 +243,8 @@ func snapshots(s *site) {
 	release()
 
 	a.call("volume_snapshot_rollback", volid, "first")
+	equal("used bytes after a rollback", a.call("volume_size_info", volid)[2], diskSize)
+	require(!strings.Contains(a.call("vdisk_list", storage, 100)[0], `"used":0`), "a disk is listed as empty after a rollback")
 	a.verify(volid, first)
 	a.verify(state, memory)
 	a.call("volume_snapshot_rollback", volid, "second")

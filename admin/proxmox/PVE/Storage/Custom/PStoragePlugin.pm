@@ -160,7 +160,7 @@ sub list_images ($class, $storeid, $scfg, $vmid = undef, $vollist = undef, $cach
             vmid => $owner,
             format => 'raw',
             size => $volume->{size},
-            used => $volume->{allocated},
+            used => used_bytes($volume),
             ctime => $volume->{created_unix},
         };
     }
@@ -173,7 +173,7 @@ sub volume_size_info ($class, $scfg, $storeid, $volname, $timeout = undef, @) {
     my $disk = parse_disk($volname);
     my $volume = $cluster->existing_volume($disk->{name});
     return $volume->{size} if !wantarray;
-    return ($volume->{size}, 'raw', $volume->{allocated}, $disk->{base}, $volume->{created_unix});
+    return ($volume->{size}, 'raw', used_bytes($volume), $disk->{base}, $volume->{created_unix});
 }
 
 sub volume_has_feature ($class, $scfg, $feature, $storeid, $volname, $snapname = undef, @) {

@@ -6,7 +6,7 @@ package PVE::Storage::Custom::PStorage::Disks;
 use v5.36;
 
 use Exporter qw(import);
-use List::Util qw(first);
+use List::Util qw(first min);
 use POSIX qw(ceil);
 
 use PVE::Storage::Custom::PStorage::Access qw(activate release);
@@ -18,7 +18,7 @@ use PVE::Storage::Custom::PStorage::Snapshots qw(create_snapshot delete_snapshot
 
 our @EXPORT = qw(
     clone_disk create_disk create_template delete_disk delete_orphans move_volume remaining_volumes
-    rename_disk resize_disk
+    rename_disk resize_disk used_bytes
 );
 
 use constant {
@@ -35,8 +35,13 @@ my sub whole_sectors ($bytes) {
 
 my sub with_base ($disk, $name) { return join('/', $disk->{base} // (), $name) }
 
+# After a rollback, the data is in chunks that "allocated" does not count.
+sub used_bytes ($volume) {
+    return min($volume->{allocated} + ($volume->{allocated_earlier} // 0), $volume->{size});
+}
+
 my sub has_changed ($cluster, $volume) {
-    return $volume->{allocated}
+    return used_bytes($volume)
         || $volume->{snapshot_count}
         || @{ $cluster->attachments($volume) // [] };
 }
