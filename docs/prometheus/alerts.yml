@@ -1,6 +1,7 @@
 # Prometheus alert rules for pstorage, described in docs/reference/metrics.md.
 # Each cluster must be one job whose name begins with "pstorage".
-# The "runbook" annotation names a page and section in docs/troubleshooting.
+# The "runbook" annotation is relative to docs/troubleshooting. An alert on particular conditions has
+# their runbook.
 # The "remedy" annotation of an alert on a condition names its section in docs/reference.
 # The leader's metrics are aggregated by job, so that an election does not restart an alert.
 groups:
@@ -12,7 +13,7 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: "{{ $labels.job }}: the metadata servers have no leader, or Prometheus cannot reach it"
-          runbook: recovery.md#recover-from-loss-of-quorum
+          runbook: quorum.md
 
       - alert: PstorageFailure
         expr: max by (job, condition) (pstorage_mds_conditions{severity="failure", condition!="blocks-lost"}) > 0
@@ -40,7 +41,7 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: "{{ $labels.job }}: volume {{ $labels.volume }} has lost data"
-          runbook: recovery.md#clear-a-data-loss
+          runbook: corruption.md#clear-a-data-loss
 
       # The health is unknown for some seconds after each election. Other alerts may miss problems
       # for as long as that lasts.
@@ -57,7 +58,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.job }}: volume {{ $labels.volume }} may be outdated after mds-recover"
-          runbook: recovery.md#accept-the-result-of-mds-recover
+          runbook: quorum.md#accept-the-result-of-mds-recover
 
       - alert: PstorageCopiesMissing
         expr: max by (job) (pstorage_mds_chunks{health="degraded"} or pstorage_mds_packs_degraded) > 0
@@ -65,7 +66,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.job }}: chunks are missing replicas or shards ({{ $value }} affected)"
-          runbook: problems.md#server-is-down
+          runbook: server-down.md
 
       # Covers every condition without a dedicated alert, including those added in later versions.
       - alert: PstorageNeedsAttention
@@ -108,7 +109,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.job }}: chunk server {{ $labels.cs }} on {{ $labels.host }} is down"
-          runbook: problems.md#server-is-down
+          runbook: server-down.md
 
       - alert: PstorageMetadataServerDown
         expr: max by (job, mds) (pstorage_mds_metadata_server_up) == 0
@@ -116,7 +117,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.job }}: metadata server {{ $labels.mds }} is down"
-          runbook: problems.md#server-is-down
+          runbook: server-down.md
 
       - alert: PstorageScrapeFails
         expr: up{job=~"pstorage.*"} == 0
@@ -124,7 +125,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.job }}: the metrics endpoint at {{ $labels.instance }} is not responding"
-          runbook: problems.md#server-is-down
+          runbook: server-down.md
 
   - name: pstorage-disks
     rules:
@@ -136,14 +137,14 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.job }}: disk {{ $labels.disk }} on {{ $labels.host }} (serial {{ $labels.serial }}) has a S.M.A.R.T. warning"
-          runbook: problems.md#disk-errors
+          runbook: ../how-to/disk-health.md
 
       - alert: PstorageDiskErrors
         expr: sum by (job, cs) (increase(pstorage_cs_disk_errors_total[1h]) + increase(pstorage_cs_bad_blocks_total[1h])) > 0
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.job }}: the disk of chunk server {{ $labels.cs }} has I/O or checksum errors"
-          runbook: problems.md#disk-errors
+          runbook: replace-disk.md
 
       - alert: PstorageDiskSlow
         expr: max by (job, host, disk) (pstorage_disk_slow) == 1
@@ -161,7 +162,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.job }}: the cluster has 10% or less free space"
-          runbook: problems.md#low-space
+          runbook: low-space.md
           remedy: "conditions.md#room-scarce"
 
       - alert: PstorageFullSoon
@@ -170,7 +171,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.job }}: sustained growth will soon fill the cluster; pstorage stat shows when"
-          runbook: problems.md#low-space
+          runbook: low-space.md
           remedy: "conditions.md#space-running-out"
 
       - alert: PstorageRebuildNoSpace
@@ -179,7 +180,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.job }}: too little space is free to rebuild after the loss of a failure domain"
-          runbook: problems.md#low-space
+          runbook: low-space.md
           remedy: "conditions.md#rebuild-no-space"
 
       # The second clause prevents an alert during the initial import into an empty cluster.
@@ -191,7 +192,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.job }}: the cluster will be full within four days at the current growth rate"
-          runbook: problems.md#low-space
+          runbook: low-space.md
 
       - alert: PstorageChunkServerFull
         expr: max by (job, cs) (pstorage_cs_space_bytes{kind="free"} / ignoring (kind) pstorage_cs_space_bytes{kind="total"}) < 0.03
@@ -199,7 +200,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.job }}: the disk of chunk server {{ $labels.cs }} is nearly full"
-          runbook: problems.md#low-space
+          runbook: low-space.md
 
   - name: pstorage-clients
     rules:
@@ -248,7 +249,7 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: "{{ $labels.job }}: mirrors need a decision after a failover ({{ $labels.condition }}, {{ $value }} affected)"
-          runbook: problems.md#mirror-is-not-replicating
+          runbook: ../how-to/mirror-failover.md#fail-back
           remedy: "conditions.md#{{ $labels.condition }}"
 
   - name: pstorage-high-availability
@@ -279,4 +280,4 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.job }}: high-availability hosts are unreachable ({{ $value }} affected)"
-          runbook: problems.md#server-is-down
+          runbook: server-down.md

@@ -6,6 +6,7 @@ import (
 	"go/token"
 	"go/types"
 	"io/fs"
+	"maps"
 	"os"
 	"path/filepath"
 	"reflect"
@@ -45,13 +46,19 @@ func TestEachRowIsComplete(t *testing.T) {
 
 func TestEachRunbookExists(t *testing.T) {
 	for _, r := range Rows() {
-		page, anchor, _ := strings.Cut(r.Runbook, "#")
-		text, err := os.ReadFile(docsDir + page)
-		if err != nil {
-			t.Errorf("%s: %v", r.Code, err)
-		} else if anchor != "" && !slices.Contains(anchors(string(text)), anchor) {
-			t.Errorf("%s: %s has no heading #%s", r.Code, page, anchor)
-		}
+		checkRunbook(t, r.Code, r.Runbook)
+	}
+}
+
+// checkRunbook checks that a link, relative to docs, leads to a page and its heading.
+func checkRunbook(t *testing.T, owner, link string) {
+	t.Helper()
+	page, anchor, _ := strings.Cut(link, "#")
+	text, err := os.ReadFile(docsDir + page)
+	if err != nil {
+		t.Errorf("%s: %v", owner, err)
+	} else if anchor != "" && !slices.Contains(anchors(string(text)), anchor) {
+		t.Errorf("%s: %s has no heading #%s", owner, page, anchor)
 	}
 }
 
@@ -167,13 +174,41 @@ func TestTheAlertRulesAgreeWithTheCatalog(t *testing.T) {
 	}
 }
 
-// withoutAlert has the conditions whose alerts use a metric that names the object, and those that
-// an administrator has brought about.
-var withoutAlert = []string{
-	"backup-failed", "blocks-lost", "chunk-server-down", "chunk-server-offline", "chunks-degraded", "disk-slow", "disk-smart", "ha-node-silent",
-	"metadata-server-down", "shards-missing", "volume-doubtful",
-	"host-maintenance", "host-removal",
+func TestEachAlertHasTheRunbookOfItsConditions(t *testing.T) {
+	unseen := maps.Clone(byMetric)
+	for _, rule := range strings.Split(read(t, docsDir+"prometheus/alerts.yml"), "- alert: ")[1:] {
+		name, _, _ := strings.Cut(rule, "\n")
+		delete(unseen, name)
+		link := filepath.Join("troubleshooting", strings.Join(matches(`runbook: (\S+)`, rule), ""))
+		checkRunbook(t, name, link)
+		for _, code := range append(alternatives(`condition=~?"([^"]+)"`, rule), byMetric[name]...) {
+			if c, _ := Lookup(code); c.Row().Runbook != link {
+				t.Errorf("%s links to %s, but the runbook of %s is %q", name, link, code, c.Row().Runbook)
+			}
+		}
+	}
+	if len(unseen) > 0 {
+		t.Errorf("these alerts do not exist: %v", unseen)
+	}
 }
+
+// byMetric has the conditions of the alerts that use another metric, such as one that names the
+// object.
+var byMetric = map[string][]string{
+	"PstorageBackupFailed":       {"backup-failed"},
+	"PstorageChunkServerDown":    {"chunk-server-down", "chunk-server-offline"},
+	"PstorageCopiesMissing":      {"chunks-degraded", "shards-missing"},
+	"PstorageDataLost":           {"blocks-lost"},
+	"PstorageDiskDying":          {"disk-smart"},
+	"PstorageDiskSlow":           {"disk-slow"},
+	"PstorageMetadataServerDown": {"metadata-server-down"},
+	"PstorageNodeSilent":         {"ha-node-silent"},
+	"PstorageResourceNotServed":  {"ha-resource-broken", "ha-resource-waiting"},
+	"PstorageVolumeDoubtful":     {"volume-doubtful"},
+}
+
+// withoutAlert has the conditions of byMetric, and those that an administrator has brought about.
+var withoutAlert = append(slices.Concat(slices.Collect(maps.Values(byMetric))...), "host-maintenance", "host-removal")
 
 // alternatives returns the values of the label matchers that a pattern finds.
 func alternatives(pattern, rule string) (all []string) {

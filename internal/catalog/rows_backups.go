@@ -5,7 +5,7 @@ import "time"
 // Conditions of backups, mirrors and background jobs.
 var (
 	MirrorFailed = define(Row{
-		Code: "mirror-failed", System: Volumes, Severities: []Severity{Warning}, Runbook: "how-to/mirror.md",
+		Code: "mirror-failed", System: Volumes, Severities: []Severity{Warning}, Runbook: "troubleshooting/problems.md#mirror-is-not-replicating",
 		Meaning: "Replication is failing, or the mirror or its peer was removed.",
 		Remedy:  `check the link and both sites. Replication resumes automatically. If the peer has removed the mirror, run "pstorage mirror remove NAME"`,
 		Event:   Event{Ended: "{is|are} no longer failing"},
@@ -31,19 +31,19 @@ var (
 		Event:   Event{Ended: "the peer's encryption is no longer reported"},
 	})
 	MirrorLagging = define(Row{
-		Code: "mirror-lagging", System: Volumes, Severities: []Severity{Warning}, Runbook: "how-to/mirror.md",
+		Code: "mirror-lagging", System: Volumes, Severities: []Severity{Warning}, Runbook: "troubleshooting/problems.md#mirror-is-not-replicating",
 		Meaning: "The lag of a mirror exceeds two intervals plus 5 minutes.",
 		Remedy:  "check the primary site, the link and the bandwidth limit",
 		Event:   Event{Ended: "{is|are} no longer lagging"},
 	})
 	MirrorTwoPrimaries = define(Row{
-		Code: "mirror-two-primaries", System: Volumes, Severities: []Severity{Warning}, Runbook: "how-to/mirror.md",
+		Code: "mirror-two-primaries", System: Volumes, Severities: []Severity{Warning}, Runbook: "how-to/mirror-failover.md#fail-back",
 		Meaning: "After a forced failover, both sites are primary, so nothing is replicated.",
 		Remedy:  `run "pstorage mirror demote NAME" at the site that is no longer in use`,
 		Event:   Event{Level: Error, Ended: "{is|are} no longer primary at both sites"},
 	})
 	MirrorSplitBrain = define(Row{
-		Code: "mirror-split-brain", System: Volumes, Severities: []Severity{Warning}, Runbook: "how-to/mirror.md",
+		Code: "mirror-split-brain", System: Volumes, Severities: []Severity{Warning}, Runbook: "how-to/mirror-failover.md#fail-back",
 		Meaning: "After a forced failover, the demoted site has unreplicated writes, so nothing is replicated.",
 		Remedy:  `run "pstorage mirror resync NAME" at the demoted site, which keeps those writes in a snapshot`,
 		Event:   Event{Level: Error, Ended: "{is|are} no longer in split brain"},
@@ -55,13 +55,13 @@ var (
 		Event:   Event{Ended: "the last backup is no longer damaged or missing"},
 	})
 	BackupFailed = define(Row{
-		Code: "backup-failed", System: Volumes, Severities: []Severity{Warning}, Runbook: "how-to/backup-schedules.md",
+		Code: "backup-failed", System: Volumes, Severities: []Severity{Warning}, Runbook: "troubleshooting/problems.md#backup-failed-or-is-late",
 		Meaning: "A scheduled backup has failed.",
 		Remedy:  `the cluster keeps retrying. After fixing the cause, retry at once with "pstorage backup schedule run NAME"`,
 		Event:   Event{Settles: retrying, Ended: "the scheduled backup is no longer failing"},
 	})
 	BackupLate = define(Row{
-		Code: "backup-late", System: Volumes, Severities: []Severity{Warning}, Runbook: "how-to/backup-schedules.md",
+		Code: "backup-late", System: Volumes, Severities: []Severity{Warning}, Runbook: "troubleshooting/problems.md#backup-failed-or-is-late",
 		Meaning: "A scheduled backup or a backup task is overdue.",
 		Remedy:  `check "pstorage backup jobs" for failed or slow jobs`,
 		Event:   Event{Ended: "{is|are} no longer overdue for a backup"},

@@ -94,8 +94,8 @@ var (
 	})
 	ChunkServerDuplicate = define(Row{
 		Code: "chunk-server-duplicate", System: Metadata, Severities: []Severity{Warning}, Runbook: "troubleshooting/cloned-server.md",
-		Meaning: "This code is reserved for a duplicate of a chunk server, which is reported as chunk-server-copied.",
-		Remedy:  "stop the duplicate, and delete its directory",
+		Meaning: "This code is never reported. A duplicate of a chunk server is reported as chunk-server-copied.",
+		Remedy:  "match on chunk-server-copied in scripts and alert rules",
 		Event:   Event{Ended: "the duplicate is no longer running"},
 	})
 	ChunkServerCopied = define(Row{
@@ -119,7 +119,7 @@ var (
 		Event: Event{Ended: "{is|are} no longer reporting disk errors"},
 	})
 	DiskSlow = define(Row{
-		Code: "disk-slow", System: Metadata, Severities: []Severity{Warning}, Runbook: "how-to/disk-health.md",
+		Code: "disk-slow", System: Metadata, Severities: []Severity{Warning}, Runbook: "troubleshooting/problems.md#slow-or-blocked-requests",
 		Meaning: "A disk is much slower than similar disks.",
 		Remedy:  `check the kernel log, the cable and other users of the disk. If you find no cause, run "pstorage disk replace ID DEVICE"`,
 		Event:   Event{Ended: "{is|are} no longer slower than similar disks"},

@@ -89,13 +89,15 @@ var (
 		Event:   Event{Ended: "{is|are} no longer sharing a volume"},
 	})
 	HAResourceBroken = define(Row{
-		Code: "ha-resource-broken", System: Serving, Severities: []Severity{Blocked}, Runbook: "how-to/ha.md",
+		Code: "ha-resource-broken", System: Serving, Severities: []Severity{Blocked},
+		Runbook: "troubleshooting/problems.md#resource-failed-over-or-is-not-served",
 		Meaning: "A resource keeps failing, and is retried with pauses of up to a minute.",
 		Remedy:  `fix the cause. The resource is retried automatically, or at once by "pstorage shaman cleanup-broken"`,
 		Event:   Event{Level: Error, Ended: "{is|are} no longer broken"},
 	})
 	HAResourceWaiting = define(Row{
-		Code: "ha-resource-waiting", System: Serving, Severities: []Severity{Blocked}, Runbook: "how-to/ha.md", Transient: true,
+		Code: "ha-resource-waiting", System: Serving, Severities: []Severity{Blocked}, Transient: true,
+		Runbook: "troubleshooting/problems.md#resource-failed-over-or-is-not-served",
 		Meaning: "No host can currently serve a resource.",
 		Remedy: `start or repair an eligible host, or make another one eligible with "pstorage shaman join", "pstorage shaman undrain" or ` +
 			`"pstorage shaman set-roles"`,

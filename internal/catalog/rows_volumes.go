@@ -41,7 +41,7 @@ var (
 		Event:   Event{Level: Error, Settles: recovering, Together: true, Ended: "no pack waits for missing shards any longer"},
 	})
 	ShardsMissing = define(Row{
-		Code: "shards-missing", System: Volumes, Severities: []Severity{Degraded}, Runbook: "how-to/erasure-coding.md", Transient: true,
+		Code: "shards-missing", System: Volumes, Severities: []Severity{Degraded}, Runbook: "troubleshooting/server-down.md", Transient: true,
 		Meaning: "Packs of erasure-coded data lack shards, but can be read.",
 		Remedy:  "start the chunk servers that are down, or wait for the rebuild",
 		Event:   Event{Settles: recovering, Together: true, HiddenBy: []string{"shards-unavailable"}, Ended: "all packs have all of their shards again"},
@@ -119,7 +119,7 @@ var (
 		Remedy:  "wait, and start or upgrade any chunk servers that are down or older than 0.5",
 	})
 	BlocksLost = define(Row{
-		Code: "blocks-lost", System: Volumes, Severities: []Severity{Failure}, Runbook: "troubleshooting/lost-chunks.md",
+		Code: "blocks-lost", System: Volumes, Severities: []Severity{Failure}, Runbook: "troubleshooting/corruption.md#clear-a-data-loss",
 		Meaning: "A volume or its snapshots have lost blocks. Reads of these fail until they are overwritten.",
 		Remedy:  `restore the data from a backup or delete the damaged snapshots, or accept the loss with "pstorage acknowledge-loss VOLUME"`,
 		Event:   Event{Level: Error, Ended: "the lost data was overwritten, deleted or acknowledged"},
@@ -150,7 +150,8 @@ var (
 		Event:   Event{Level: Error, Settles: recovering, Ended: "{is|are} no longer kept closed"},
 	})
 	VolumeDoubtful = define(Row{
-		Code: "volume-doubtful", System: Volumes, Severities: []Severity{Warning, Degraded}, Runbook: "troubleshooting/metadata.md",
+		Code: "volume-doubtful", System: Volumes, Severities: []Severity{Warning, Degraded},
+		Runbook: "troubleshooting/quorum.md#accept-the-result-of-mds-recover",
 		Meaning: "After mds-recover, a volume may not have its latest data, size or name.",
 		Remedy:  `check the data, and then run "pstorage accept-recovery"`,
 		Event:   Event{Ended: "{is|are} no longer doubtful"},

@@ -85,6 +85,9 @@ func TestACopyOfAChunkServerIsRefused(t *testing.T) {
 			if out := command(t, c, "stat"); !strings.Contains(out, refused) {
 				t.Errorf("stat does not say which folder is the copy:\n%s", out)
 			}
+			if out := command(t, c, "stat", "--json"); !strings.Contains(out, `"chunk-server-copied"`) {
+				t.Errorf("stat has no condition for the copy:\n%s", out)
+			}
 			for _, p := range []*cluster.Process{twin, c.CS[0]} {
 				text, err := os.ReadFile(p.Log())
 				if err != nil || !strings.Contains(string(text), "copy of this chunk server's directory") && !strings.Contains(string(text), "directory is a copy") {
