@@ -102,7 +102,9 @@ func TestBackupsAreListedRestoredAndPruned(t *testing.T) {
 	s.want("list db", cmdutil.ExitOK, views.ShortID(first.ID))
 	s.want("restore "+first.At()+" --to copy", cmdutil.ExitOK, "to volume copy")
 	s.want("restore db", cmdutil.ExitRefused, "never overwrites")
-	s.want("restore --all --dry-run", cmdutil.ExitOK, "db ")
+	if r := s.want("restore --all --dry-run", cmdutil.ExitOK, "db "); !strings.Contains(r.Err, "nothing was restored") || strings.Contains(r.Out, "nothing") {
+		t.Errorf("a dry run does not say so, on standard error alone: %+v", r)
+	}
 	s.want("prune --keep-last 1 --dry-run", cmdutil.ExitOK, "Would delete 1 backup")
 	s.want("prune --keep-last 1 --grace 0s", cmdutil.ExitOK, "Deleted 1 backup")
 	s.want("restore "+first.At()+" --to other", cmdutil.ExitNotFound, "does not exist")

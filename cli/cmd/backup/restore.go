@@ -3,6 +3,7 @@ package backup
 import (
 	"context"
 	"errors"
+	"fmt"
 	"slices"
 	"strings"
 	"time"
@@ -151,6 +152,7 @@ func (o *restoreOptions) restoreAll(ctx context.Context, env *cmdutil.Env, r *ad
 		return err
 	}
 	if env.Warn(plan.Warnings); o.dryRun {
+		defer fmt.Fprintln(env.Err, "nothing was restored; repeat the command without --dry-run to restore these backups")
 		return cmdutil.Show(env, plan.Backups(), nil, print.BackupTable)
 	}
 	results, err := env.Admin().RestoreAll(ctx, plan, admin.RestoreAllOptions{Attributes: o.attributes, VolumesOnly: o.volumesOnly, Into: o.into,
