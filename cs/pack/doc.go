@@ -1,6 +1,6 @@
 // Package pack is the format of a packed chunk: the blocks of all its layers, optionally
 // compressed, in k data shards and m parity shards. A pack never changes, and any k shards restore
-// it. docs/internals/packs.md has the rules for its use.
+// it. R24 in docs/internals/rules.md has the rules for its use.
 //
 // # Format (version 1, little endian)
 //

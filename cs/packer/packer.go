@@ -1,6 +1,6 @@
 // Package packer carries out the leader's orders about packs on a chunk server: it measures, packs
 // and unpacks replicas, and rebuilds shards. The leader makes all decisions (meta/chunks/packing),
-// and docs/internals/packs.md has the rules.
+// and R24 in docs/internals/rules.md has the rules.
 //
 // Orders may run concurrently, and may be canceled at any point.
 package packer

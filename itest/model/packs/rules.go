@@ -5,7 +5,7 @@ import "pstorage/itest/model/search"
 // Rule is a rule that can be left out.
 type Rule uint8
 
-// The rules, which docs/internals/packs.md explains. A name that package rules also has means the
+// The rules, parts of R24 in docs/internals/rules.md. A name that package rules also has means the
 // same there.
 const (
 	None Rule = iota

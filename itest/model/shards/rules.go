@@ -5,7 +5,7 @@ import "pstorage/itest/model/search"
 // Rule is a rule that can be left out.
 type Rule uint8
 
-// The rules, which docs/internals/packs.md explains.
+// The rules, parts of R24 in docs/internals/rules.md.
 const (
 	None Rule = iota
 	ShardDurable

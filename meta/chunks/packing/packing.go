@@ -1,6 +1,6 @@
 // Package packing runs on the leading metadata server. It has chunks packed and unpacked as their
 // attributes and their use demand, and keeps the shards of packs complete and well placed. The
-// chunk servers do the work (cs/packer), and docs/internals/packs.md has the rules.
+// chunk servers do the work (cs/packer), and R24 in docs/internals/rules.md has the rules.
 //
 // # Invariant
 //
