@@ -6,6 +6,7 @@ import (
 	"strconv"
 	"strings"
 
+	"pstorage/admin/console/view"
 	"pstorage/admin/views"
 	"pstorage/meta/monitoring/health"
 )
@@ -57,6 +58,17 @@ func (p *page) addressOf(kind, object string) string {
 		if slices.ContainsFunc(now.HA.Resources, func(r views.HAResource) bool { return r.Name == object }) {
 			return "/targets?q=" + url.QueryEscape(object)
 		}
+	}
+	return ""
+}
+
+// HostPage returns the address of the page of a host; empty if there is none.
+func (p *page) HostPage(host string) string { return p.hostAddress(host, "") }
+
+// DiskPage returns the address of the Disks page if that has the next step for a problem.
+func (p *page) DiskPage(problem views.Problem) string {
+	if view.ConcernsDisk(problem) {
+		return "/disks"
 	}
 	return ""
 }

@@ -137,11 +137,11 @@ func (c *Console) hostList(p *page) {
 type hostData struct {
 	Host      *view.Host
 	Servers   listing[views.CS]
-	Disks     listing[views.Disk]
+	Disks     listing[diskRow]
 	Targets   listing[targetRow]
 	Resources listing[views.HAResource]
 	Daemons   listing[views.HostDaemon]
-	Waiting   string // what is left of the host's maintenance, resync or removal
+	Waiting   string // the host's outage, or what is left of its maintenance, resync or removal
 	Problem   string // why that is unknown
 }
 
@@ -160,7 +160,8 @@ func (c *Console) host(p *page) {
 		return
 	}
 	h := hosts[i]
-	data := hostData{Host: h, Servers: paged(p, h.Servers, pageRows, "servers"), Disks: paged(p, h.Disks, pageRows, "disks"),
+	disks := p.Picture.disksOf(h)
+	data := hostData{Host: h, Servers: paged(p, h.Servers, pageRows, "servers"), Disks: p.diskRows(disks, "disks"),
 		Targets: paged(p, p.Picture.targetRows(h.Targets), pageRows, "page"), Resources: paged(p, h.Resources, pageRows, "resources")}
 	if h.Reference != "" {
 		data.Problem = p.ask(func(ctx context.Context) error {
@@ -170,6 +171,9 @@ func (c *Console) host(p *page) {
 			}
 			return err
 		})
+	}
+	if h.InService() {
+		data.Waiting = cmp.Or(h.Outage(disks), data.Waiting)
 	}
 	data.Daemons = paged(p, h.OtherDaemons(), pageRows, "daemons")
 	p.show("hosts", "host", h.Name, data)

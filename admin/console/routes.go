@@ -33,7 +33,7 @@ func (c *Console) handler() http.Handler {
 		"GET /trash": c.forViewers(c.trash),
 
 		"GET /targets": c.forViewers(c.targets), "GET /target": c.forViewers(c.target),
-		"GET /hosts": c.forViewers(c.hostList), "GET /host": c.forViewers(c.host),
+		"GET /hosts": c.forViewers(c.hostList), "GET /host": c.forViewers(c.host), "GET /disks": c.forViewers(c.diskList),
 		"GET /backups": c.forViewers(c.backups), "GET /repository": c.forAdmins(c.repository),
 		"GET /events": c.forViewers(c.events), "GET /settings": c.forViewers(c.settings),
 		"GET /password": c.forAccounts(c.passwordPage), "POST /password": c.forAccounts(c.changePassword),

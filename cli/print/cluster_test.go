@@ -75,6 +75,9 @@ func (s diskScene) wantHeadline(cause, effect, command string) view.Headline {
 	if h.Problem.Text() != cause || !strings.Contains(effects, effect) || !strings.Contains(h.Problem.Remedies()[0], command) {
 		s.t.Errorf("the console's headline is %+v", h.Problem)
 	}
+	if d := view.NewDisks(&status, true)[0]; !d.HasFailed() || !strings.Contains(command, strings.Join(d.Replace()[:3], " ")) {
+		s.t.Errorf("the console's first disk is %+v", d)
+	}
 	return h
 }
 

@@ -21,7 +21,7 @@ var hostActions = []*Action{
 		Words: words("host maintenance"), Otherwise: "off", Next: hostPage, Fields: []Field{hostField},
 		About: "The host returns to service, and its replicas are resynced. Targets do not move back automatically."},
 	{ID: "acknowledge-disk", run: acknowledgeDisk, Title: "Acknowledge the S.M.A.R.T. warning of {disk}", Button: "Acknowledge",
-		Words: words("disk acknowledge"), Next: "/hosts", Fields: []Field{{Name: "disk", Kind: Given}},
+		Words: words("disk acknowledge"), Next: "/disks", Fields: []Field{{Name: "disk", Kind: Given}},
 		About: "The warning returns when a counter or the wear rises, or when there is a new finding."},
 	{ID: "remove-host", run: removeHost, Title: "Remove host {host}", Button: "Remove", Destroys: true,
 		Words: words("host remove"), Next: "/hosts", Fields: []Field{hostField, {Name: "force", Kind: Check, Flag: "--force", Optional: true,

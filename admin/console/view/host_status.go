@@ -1,9 +1,13 @@
 package view
 
 import (
+	"fmt"
+	"maps"
 	"slices"
+	"strings"
 
 	"pstorage/admin/views"
+	"pstorage/internal/english"
 )
 
 // Host is a host with its disks, its targets, and all of its daemons.
@@ -26,6 +30,38 @@ func (h *Host) State() string {
 // InService reports whether the host is neither in maintenance nor being removed.
 func (h *Host) InService() bool {
 	return h.Status.State != "maintenance" && h.Status.State != "removing"
+}
+
+var daemonNames = map[string]string{"csd": "chunk server", "mdsd": "metadata server"}
+
+// Outage names the host's failed disks and the daemons that are not up; empty if there are none.
+func (h *Host) Outage(disks []*Disk) string {
+	var sentences, failed []string
+	for _, d := range disks {
+		if d.HasFailed() {
+			failed = append(failed, d.Name)
+		}
+	}
+	say := func(kind string, names []string, predicate string) {
+		if len(names) > 0 {
+			sentences = append(sentences, english.Sentence(english.Names(kind, names, len(names))+english.Agree(len(names), predicate)))
+		}
+	}
+	say("disk", failed, " {is|are} out of service")
+	for _, state := range [][2]string{{"down", " {is|are} down"}, {"failing", " {is|are} failing"}, {"unknown", " {has|have} not reported yet"}} {
+		names := map[string][]string{}
+		for _, d := range h.Status.Select("", state[0]) {
+			if kind := daemonNames[d.Daemon]; kind != "" {
+				names[kind] = append(names[kind], fmt.Sprint(d.ID))
+			} else {
+				names["daemon"] = append(names["daemon"], d.Daemon)
+			}
+		}
+		for _, kind := range slices.Sorted(maps.Keys(names)) {
+			say(kind, names[kind], state[1])
+		}
+	}
+	return strings.Join(sentences, " ")
 }
 
 // OtherDaemons returns the daemons except chunk servers, which have a table of their own.
