@@ -60,7 +60,28 @@ type Settings struct {
 type parameter struct {
 	name  string
 	value string // default
-	set   func(*Settings, string) error
+	syntax
+}
+
+// syntax is how the value of a parameter is read.
+type syntax struct {
+	allowed Allowed
+	set     func(*Settings, string) error
+}
+
+// Allowed describes the values of a parameter. It is zero for networks.
+type Allowed struct {
+	Min, Max int           // of a number
+	Words    []string      // of a choice
+	Period   time.Duration // the longest duration
+}
+
+// AllowedValues returns the values that a parameter takes; zero if there is no such parameter.
+func AllowedValues(name string) Allowed {
+	if i := slices.IndexFunc(parameters, func(p parameter) bool { return p.name == name }); i >= 0 {
+		return parameters[i].allowed
+	}
+	return Allowed{}
 }
 
 var parameters = []parameter{
@@ -93,48 +114,48 @@ var parameters = []parameter{
 	})},
 }
 
-func network(put func(*Settings, string) error) func(*Settings, string) error {
-	return func(s *Settings, text string) error {
+func network(put func(*Settings, string) error) syntax {
+	return syntax{Allowed{}, func(s *Settings, text string) error {
 		if err := put(s, text); err != nil {
 			return fmt.Errorf("%w: %w", err, ErrValue)
 		}
 		return nil
-	}
+	}}
 }
 
-func number(least, limit int, put func(*Settings, int)) func(*Settings, string) error {
-	return func(s *Settings, text string) error {
+func number(least, limit int, put func(*Settings, int)) syntax {
+	return syntax{Allowed{Min: least, Max: limit}, func(s *Settings, text string) error {
 		n, err := strconv.Atoi(text)
 		if err != nil || n < least || n > limit {
 			return fmt.Errorf("%q must be a number from %d to %d: %w", text, least, limit, ErrValue)
 		}
 		put(s, n)
 		return nil
-	}
+	}}
 }
 
-func word(put func(*Settings, string), words ...string) func(*Settings, string) error {
-	return func(s *Settings, text string) error {
+func word(put func(*Settings, string), words ...string) syntax {
+	return syntax{Allowed{Words: words}, func(s *Settings, text string) error {
 		if !slices.Contains(words, text) {
 			return fmt.Errorf("%q must be one of %s: %w", text, strings.Join(words, ", "), ErrValue)
 		}
 		put(s, text)
 		return nil
-	}
+	}}
 }
 
 // maxPeriod is the longest time that a parameter can be set to.
 const maxPeriod = 366 * 24 * time.Hour
 
-func period(put func(*Settings, time.Duration)) func(*Settings, string) error {
-	return func(s *Settings, text string) error {
+func period(put func(*Settings, time.Duration)) syntax {
+	return syntax{Allowed{Period: maxPeriod}, func(s *Settings, text string) error {
 		d, err := parsePeriod(text)
 		if err != nil || d < 0 || d > maxPeriod {
 			return fmt.Errorf("%q must be a duration such as 30s, 5min, 2h or 1d: %w", text, ErrValue)
 		}
 		put(s, d)
 		return nil
-	}
+	}}
 }
 
 // parsePeriod reads a number with a unit; seconds without one.
