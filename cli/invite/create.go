@@ -39,7 +39,7 @@ type Invitation struct {
 // Create creates a token with which any number of hosts can join until it expires. A single-use
 // token would be lost if a host were killed before it saved its certificate.
 func Create(ctx context.Context, env *cmdutil.Env, roles trust.Roles, valid time.Duration) (*Invitation, error) {
-	t, err := describeCluster(ctx, env)
+	t, err := describeCluster(ctx, env, env.Admin())
 	if err != nil {
 		return nil, err
 	}
@@ -47,13 +47,36 @@ func Create(ctx context.Context, env *cmdutil.Env, roles trust.Roles, valid time
 	if err != nil {
 		return nil, err
 	}
+	return t.invitation(secret, id, roles, valid, false)
+}
+
+// CreateWithoutKey is Create with all roles and the default validity, for a metadata server that
+// acts through its own client. Such a server never reads the disk key, so the token carries none.
+func CreateWithoutKey(ctx context.Context, env *cmdutil.Env, client *admin.Client) (*Invitation, error) {
+	t, err := describeCluster(ctx, env, client)
+	if err != nil {
+		return nil, err
+	}
+	secret, id, err := client.CreateReusableToken(ctx, trust.Everything.String(), DefaultValidity)
+	if err != nil {
+		return nil, err
+	}
+	return t.invitation(secret, id, trust.Everything, DefaultValidity, provision.HasKey(env))
+}
+
+// NeedsKey reports whether the new hosts need a copy of the exported disk key.
+func (i *Invitation) NeedsKey() bool { return i.needsKey }
+
+// invitation completes a token that the cluster has registered. withheld says that this host has a
+// disk key that the token lacks, without which a new host would silently not encrypt its disks.
+func (t Token) invitation(secret, id string, roles trust.Roles, valid time.Duration, withheld bool) (_ *Invitation, err error) {
 	if t.Join, err = join.ParseToken(secret); err != nil {
 		return nil, err
 	}
 	t.Roles, t.Issued = roles, time.Now()
 	i := &Invitation{Token: t.String(), ID: id, Expires: t.Issued.Add(valid).Truncate(time.Second), valid: valid}
 	if i.Command = "pstorage join " + i.Token; roles.Any(trust.Chunks) {
-		i.Command, i.needsKey = i.Command+" --disk DEVICE", t.Encrypted && t.DiskKey == nil
+		i.Command, i.needsKey = i.Command+" --disk DEVICE", withheld || t.Encrypted && t.DiskKey == nil
 	}
 	if i.needsKey {
 		i.Command += " --disk-key FILE"
@@ -88,11 +111,11 @@ func (i *Invitation) Instructions() string {
 }
 
 // describeCluster returns a token that lacks its secret, roles and time.
-func describeCluster(ctx context.Context, env *cmdutil.Env) (t Token, err error) {
+func describeCluster(ctx context.Context, env *cmdutil.Env, client *admin.Client) (t Token, err error) {
 	if err := env.NeedCluster(); err != nil {
 		return t, err
 	}
-	closed, err := env.Admin().AuthRequired(ctx)
+	closed, err := client.AuthRequired(ctx)
 	if err != nil {
 		return t, err
 	}
@@ -103,12 +126,12 @@ func describeCluster(ctx context.Context, env *cmdutil.Env) (t Token, err error)
 	if err != nil {
 		return t, err
 	}
-	parameters, err := env.Admin().Parameters(ctx)
+	parameters, err := client.Parameters(ctx)
 	if err != nil {
 		return t, err
 	}
 	t = Token{Cluster: env.Cluster, ClusterID: own.Identity.Cluster, Encrypted: requiresEncryption(parameters)}
-	servers, err := env.Admin().MetadataServers(ctx)
+	servers, err := client.MetadataServers(ctx)
 	for _, s := range servers {
 		t.Servers = append(t.Servers, strings.TrimSuffix(s.Address, ":"+strconv.Itoa(discovery.DefaultPort)))
 		if ip, err := networks.IPOf(s.Address); err == nil && t.MTU == 0 {
