@@ -18,6 +18,7 @@ type disksData struct {
 	listing[diskRow]
 	Problems, Unknown int    // among all disks
 	Redundant         uint64 // chunks that have all of their replicas
+	Rebuild           string
 }
 
 func (p *picture) disks() []*view.Disk { return view.NewDisks(p.Status, !p.Stale()) }
@@ -42,6 +43,7 @@ func (c *Console) diskList(p *page) {
 	}
 	all, chunks := p.Picture.disks(), p.Picture.Status.Chunks
 	data := disksData{listing: p.diskRows(view.Select(all, p.search(), (*view.Disk).Texts), "page"), Redundant: chunks.Total - min(chunks.Degraded, chunks.Total)}
+	data.Rebuild = view.Rebuild(p.Picture.Status.Recovery)
 	for _, d := range all {
 		if d.NeedsAttention() {
 			data.Problems++

@@ -81,8 +81,8 @@ func lacksItsDisk(c, root *views.Condition) bool {
 	return root.Is(catalog.DiskUnmounted) && c.Kind == health.ChunkServer && strings.Contains(root.What, "chunk server ")
 }
 
-// ofDisk returns a condition of a physical disk, or nil. Hosts of the same name differ in the serial
-// numbers of their disks.
+// ofDisk returns a condition of a physical disk, or nil. Hosts of the same name differ in the
+// serial numbers of their disks.
 func (found diskProblems) ofDisk(code catalog.Code, name, serial string) *views.Condition {
 	for _, c := range found.byName[name] {
 		if c.Is(code) && strings.Contains(c.What, serial) {

@@ -6,6 +6,7 @@ import (
 	"maps"
 	"slices"
 	"strings"
+	"time"
 
 	"pstorage/admin/views"
 	"pstorage/internal/catalog"
@@ -83,7 +84,7 @@ func (d *Disk) HostID() string {
 	return d.Host
 }
 
-// Replace returns the arguments of the command that replaces the disk; nil if the remedy is another.
+// Replace returns the arguments of the command that replaces the disk; nil for another remedy.
 func (d *Disk) Replace() []string {
 	i := slices.IndexFunc(d.Servers, func(s views.CS) bool { return d.server == 0 || uint64(s.ID) == d.server })
 	if i < 0 || d.Cause == nil || !strings.Contains(d.Cause.Advice, "disk replace") {
@@ -92,26 +93,17 @@ func (d *Disk) Replace() []string {
 	return []string{"disk", "replace", fmt.Sprint(d.Servers[i].ID), "DEVICE"}
 }
 
-// Progress says how many chunks still depend on a disk that is out of service or leaving.
+// Progress says how many chunks still depend on a disk that is leaving. A failed disk has no such
+// figure, because chunks give up its replicas before they are rebuilt.
 func (d *Disk) Progress() string {
-	var rebuild, move uint64
+	var left uint64
 	for _, s := range d.Servers {
-		switch s.Status {
-		case "offline":
-			rebuild += s.Replicas
-		case "dropped":
-			rebuild += s.Left
-		case "releasing":
-			move += s.Left
-		}
+		left += s.Left
 	}
-	switch {
-	case rebuild > 0:
-		return Count(rebuild, "chunk") + " left to rebuild"
-	case move > 0:
-		return Count(move, "chunk") + " left to move"
+	if left == 0 {
+		return ""
 	}
-	return ""
+	return Count(left, "chunk") + " left"
 }
 
 // Remark says what S.M.A.R.T. has found, or that it has no result, unless the state has a cause.
@@ -249,4 +241,17 @@ func (d *Disk) judge(found diskProblems, current bool) {
 			d.note(f)
 		}
 	}
+}
+
+// Rebuild says how fast missing replicas are being rebuilt.
+func Rebuild(r views.Recovery) string {
+	switch {
+	case r.Stopped:
+		return "The rebuild is " + r.Text() + "."
+	case r.Rate > 0 && r.ETA > 0:
+		return fmt.Sprintf("At %s, the rebuild will take about %s.", Speed(r.Rate), english.LongDuration(time.Duration(r.ETA)*time.Second))
+	case r.Rebuilding > 0:
+		return "The rebuild is running."
+	}
+	return "No chunk is being rebuilt at the moment."
 }

@@ -15,7 +15,7 @@ func diskHost() *metapb.StatusReply {
 		return &metapb.Disk{Host: "h", Name: name, Serial: "S-" + name, Uses: uses, Smart: &metapb.Smart{State: metapb.Smart_OK}, Traffic: &metapb.DiskTraffic{}}
 	}
 	return &metapb.StatusReply{
-		Servers: []*metapb.Server{{Id: 1025, Host: "id", Machine: "h", Folder: "/d/cs", State: metapb.Server_ACTIVE, Replicas: 7}},
+		Servers: []*metapb.Server{{Id: 1025, Host: "id", Machine: "h", Folder: "/d/cs", State: metapb.Server_ACTIVE}},
 		Disks:   []*metapb.Disk{disk("sda"), disk("sdb", &metapb.DiskUse{Kind: "chunks", Server: 1025}), disk("sdc", &metapb.DiskUse{Kind: "journal", Server: 1025})},
 	}
 }
@@ -38,17 +38,17 @@ func TestADiskHasTheStateAndTheRemedyOfItsGravestProblem(t *testing.T) {
 	}
 	for want, change := range map[string]func(*metapb.StatusReply){
 		"sda healthy; sdb healthy; sdc healthy": func(*metapb.StatusReply) {},
-		"sdb failed 7 chunks left to rebuild disk replace 1025 DEVICE; sda healthy; sdc healthy": func(s *metapb.StatusReply) {
+		"sdb failed disk replace 1025 DEVICE; sda healthy; sdc healthy": func(s *metapb.StatusReply) {
 			offline(s, of("chunk server", "1025", "chunk-server-failing", "has a failed disk, sdb: broken", replace))
 		},
-		"sdc hung; sdb server down 7 chunks left to rebuild; sda healthy": func(s *metapb.StatusReply) {
+		"sdc hung; sdb server down; sda healthy": func(s *metapb.StatusReply) {
 			offline(s, of("chunk server", "1025", "chunk-server-failing", "has a hung journal disk, sdc: slow", "restore the device"))
 		},
-		"/d/cs not mounted 7 chunks left to rebuild disk replace 1025 DEVICE": func(s *metapb.StatusReply) {
+		"/d/cs not mounted disk replace 1025 DEVICE": func(s *metapb.StatusReply) {
 			s.Disks = nil
 			offline(s, of("disk", "h:/d", "disk-unmounted", "cannot be mounted: it is missing (chunk server 1025)", replace))
 		},
-		"/j not mounted; /d/cs server down 7 chunks left to rebuild": func(s *metapb.StatusReply) {
+		"/j not mounted; /d/cs server down": func(s *metapb.StatusReply) {
 			s.Disks = nil
 			offline(s, of("disk", "h:/j", "disk-unmounted", "cannot be mounted: it is missing (write journal of 1025)", "unlock it"))
 		},
@@ -61,7 +61,7 @@ func TestADiskHasTheStateAndTheRemedyOfItsGravestProblem(t *testing.T) {
 		"sdb unknown; sda healthy; sdc healthy": func(s *metapb.StatusReply) {
 			s.Servers[0].State, s.Conditions = metapb.Server_INACTIVE, []*metapb.Condition{of("chunk server", "1025", "leader-changed", "", "")}
 		},
-		"sdb removing 3 chunks left to move; sda healthy; sdc healthy": func(s *metapb.StatusReply) { s.Servers[0].Releasing, s.Servers[0].Members = true, 3 },
+		"sdb removing 3 chunks left; sda healthy; sdc healthy": func(s *metapb.StatusReply) { s.Servers[0].Releasing, s.Servers[0].Members = true, 3 },
 		"sda unknown; sdc unknown; sdb in service": func(s *metapb.StatusReply) {
 			s.Disks[0].Smart, s.Disks[1].Smart.Error, s.Disks[2].Traffic = nil, "smartctl timed out", nil
 		},
