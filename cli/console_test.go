@@ -1,11 +1,16 @@
 package cli
 
 import (
+	"errors"
 	"net/url"
+	"strings"
 	"testing"
 
 	"pstorage/admin/console/action"
+	"pstorage/admin/console/view"
+	"pstorage/admin/views"
 	"pstorage/cli/cmdutil"
+	"pstorage/internal/catalog"
 )
 
 // Whatever is typed into a form of the console, the equivalent command takes it as a value.
@@ -24,16 +29,40 @@ func TestEachActionOfTheConsoleIsACommandThatTakesItsValues(t *testing.T) {
 			if act.Script != nil {
 				continue
 			}
-			cmd, rest, err := Root(&cmdutil.Env{}).Find(act.Args(values))
-			if err == nil {
-				err = cmd.ParseFlags(rest)
-			}
-			if err == nil {
-				err = cmd.ValidateArgs(cmd.Flags().Args())
-			}
-			if err != nil || cmd.HasSubCommands() || cmd.Flags().Changed("yes") {
-				t.Errorf("%s: %q: %v", act.ID, act.Args(values), err)
-			}
+			checkParses(t, act.Args(values))
 		}
 	}
+}
+
+func checkParses(t *testing.T, args []string) {
+	t.Helper()
+	cmd, rest, err := Root(&cmdutil.Env{}).Find(args)
+	if err == nil {
+		err = cmd.ParseFlags(rest)
+	}
+	if err == nil {
+		err = errors.Join(cmd.ValidateArgs(cmd.Flags().Args()), cmd.ValidateFlagGroups())
+	}
+	if err != nil || cmd.HasSubCommands() || cmd.Flags().Changed("yes") {
+		t.Errorf("%q: %v", args, err)
+	}
+}
+
+func TestTheCommandsThatTheConsolePrintsForAHostParse(t *testing.T) {
+	var lines []string
+	for _, role := range []string{"storage", "witness", "front-end"} {
+		lines = append(lines, action.JoinLine(action.Invitation{Token: "TOKEN", NeedsKey: true}, role, "/dev/sdb -y"))
+	}
+	for _, act := range action.All() {
+		if act.Script != nil {
+			site := action.Site{Flags: []string{"-c", "pcs1"}}
+			lines = append(lines, act.Line(site, nil), act.Line(site, url.Values{"device": {"/dev/sdb"}, "other": {"-y"}, "tier": {"1"}, "erase": {"on"}}))
+		}
+	}
+	for _, line := range lines {
+		checkParses(t, strings.Fields(line)[1:])
+	}
+	failed := view.Disk{Servers: []views.CS{{ID: 1025}}}
+	failed.Cause = &views.Condition{Advice: catalog.ChunkServerFailing.Row().Remedy}
+	checkParses(t, failed.Replace())
 }

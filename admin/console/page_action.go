@@ -26,7 +26,6 @@ type formData struct {
 	Volume       string // whose page has led here
 	Line, Back   string
 	Problem      string
-	Help         string   // about the parameter that the form sets
 	Hosts        []string // that can take a resource
 }
 
@@ -69,6 +68,10 @@ func (c *Console) form(p *page) {
 }
 
 func showForm(p *page, code int, a *action.Action, values url.Values, problem string) {
+	if show := ownForms[a.ID]; show != nil {
+		show(p, ownForm{a, code, values, a.Line(p.site(), values), problem})
+		return
+	}
 	data := formData{Action: a, Volume: values.Get("volume"), Line: a.Line(p.site(), values), Problem: problem, Back: "/"}
 	for _, f := range a.Fields {
 		switch e := (entry{f, values.Get(f.Name), first(values[f.Name], action.MaxSelection+1)}); {
@@ -81,7 +84,6 @@ func showForm(p *page, code int, a *action.Action, values url.Values, problem st
 		}
 	}
 	data.Hosts = views.Map(first(p.Picture.HA.Nodes, maxWays*maxWays), func(n views.HANode) string { return n.Name })
-	data.Help = view.Describe(values.Get("parameter"))
 	p.Section = sectionOf(a.Next)
 	switch {
 	case data.Volume != "":

@@ -3,6 +3,7 @@ package console
 import (
 	"cmp"
 	"context"
+	"net/http"
 	"slices"
 	"strings"
 
@@ -118,6 +119,7 @@ type hostsData struct {
 	listing[*view.Host]
 	Racks []view.Rack
 	Tiles int
+	Join  string // the command with the token that the user has just created
 }
 
 func (p *picture) hosts() []*view.Host {
@@ -131,7 +133,9 @@ func (c *Console) hostList(p *page) {
 	found := view.Select(p.Picture.hosts(), p.search(), (*view.Host).Texts)
 	data := hostsData{listing: paged(p, found, pageHosts, "page"), Tiles: pageDisks}
 	data.Racks = view.Racks(data.Rows)
-	p.show("hosts", "hosts", "Hosts", data)
+	data.Join = c.takeSecret(p)
+	p.Section, p.Live = "hosts", data.Join == ""
+	p.render(http.StatusOK, "hosts", "Hosts", data)
 }
 
 type hostData struct {
@@ -256,7 +260,7 @@ func (c *Console) target(p *page) {
 
 func (c *Console) settings(p *page) {
 	if !p.unknown("settings") {
-		p.show("settings", "settings", "Settings", view.Settings(p.Picture.Status.Config))
+		p.show("settings", "settings", "Settings", view.Settings(p.Picture.Status.Config, p.search()))
 	}
 }
 

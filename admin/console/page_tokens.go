@@ -12,8 +12,16 @@ type tokensData struct {
 	Secret string // of the token that the user has just created
 }
 
-// tokens lists the API tokens. A page that shows a new secret does not update itself, since the
-// secret cannot be fetched again.
+// takeSecret returns the secret of the dialog that has led to a page, once. A page that shows it
+// must not update itself, since the secret cannot be fetched again.
+func (c *Console) takeSecret(p *page) string {
+	shown := p.User.IsAdmin() && p.request.Method == http.MethodGet && p.request.Header.Get(liveHeader) == ""
+	if dialog := c.dialogs.Find(p.User.Name, p.Query.Get("done")); dialog != nil && shown {
+		return dialog.TakeSecret()
+	}
+	return ""
+}
+
 func (c *Console) tokens(p *page) {
 	var data tokensData
 	problem := p.ask(func(ctx context.Context) error {
@@ -22,10 +30,7 @@ func (c *Console) tokens(p *page) {
 		return err
 	})
 	data.Tokens.Problem = problem
-	shown := p.request.Method == http.MethodGet && p.request.Header.Get(liveHeader) == ""
-	if dialog := c.dialogs.Find(p.User.Name, p.Query.Get("done")); dialog != nil && shown {
-		data.Secret = dialog.TakeSecret()
-	}
+	data.Secret = c.takeSecret(p)
 	p.Section, p.Live = "tokens", data.Secret == ""
 	p.render(http.StatusOK, "tokens", "API tokens", data)
 }

@@ -18,6 +18,7 @@ import (
 	"pstorage/admin/console/view"
 	"pstorage/cli/cmdutil"
 	"pstorage/cli/host"
+	"pstorage/cli/invite"
 	"pstorage/internal/catalog"
 	"pstorage/meta"
 	"pstorage/meta/client"
@@ -163,12 +164,23 @@ func (w webConsole) start(env *cmdutil.Env, log *slog.Logger) (*console.Console,
 	served, err := console.Start(console.Config{
 		Addresses: addresses, Server: part, Certificate: w.certificate, FrontEnds: w.frontEnds, Version: cmdutil.Version, Logger: log,
 		Admin: admin.Config{Servers: []string{mds}, Root: env.Root(), Hint: hint},
-		Site:  action.Site{Flags: w.flags, Cluster: w.cluster, MDS: mds},
+		Site:  action.Site{Flags: w.flags, Cluster: w.cluster, Invite: w.inviter(env)},
 	})
 	if err == nil {
 		part.Offer(served.Link)
 	}
 	return served, addresses, err
+}
+
+// inviter returns the function by which the console creates a token for new hosts.
+func (w webConsole) inviter(env *cmdutil.Env) func(context.Context, *admin.Client) (action.Invitation, error) {
+	return func(ctx context.Context, client *admin.Client) (action.Invitation, error) {
+		i, err := invite.CreateWithoutKey(ctx, &cmdutil.Env{Getenv: env.Getenv, Cluster: w.cluster}, client)
+		if err != nil {
+			return action.Invitation{}, err
+		}
+		return action.Invitation{Token: i.Token, ID: i.ID, Validity: invite.DefaultValidity, NeedsKey: i.NeedsKey()}, nil
+	}
 }
 
 func consoleCertificateProblem(served *console.Console) *metapb.HostProblem {

@@ -85,8 +85,8 @@ type Action struct {
 type Site struct {
 	Flags   []string // that every command needs on the console's machine
 	Cluster string
-	MDS     string // address of a metadata server
-	Closed  bool   // machines have to join
+	Invite  Inviter
+	Closed  bool // machines have to join
 }
 
 // Find returns the action with an ID, nil if there is none.

@@ -16,7 +16,7 @@ import (
 )
 
 func TestFormsBecomeTheLinesThatPeopleType(t *testing.T) {
-	site := Site{Flags: []string{"-c", "pcs1"}, Cluster: "pcs1", MDS: "10.0.0.1", Closed: true}
+	site := Site{Flags: []string{"-c", "pcs1"}, Cluster: "pcs1", Closed: true}
 	for form, want := range map[string]string{
 		"set-parameter?parameter=ha.mode":                      "pstorage -c pcs1 set-config ha.mode=",
 		"create-chap?user=a&password=s&again=s":                "pstorage -c pcs1 iscsi account-create -u a",
@@ -30,8 +30,10 @@ func TestFormsBecomeTheLinesThatPeopleType(t *testing.T) {
 		"schedule?volume=db":                   "pstorage -c pcs1 snapshot schedule db none",
 		"export?snapshot=logs/web@a&output=/x": "pstorage -c pcs1 export logs/web@a > logs-web-a.export",
 		"set-password?account=a&password=s":    "pstorage -c pcs1 console account-set a",
-		"add-cs?folder=/d/cs&tier=1": "pstorage -c pcs1 -b 10.0.0.1 auth-node\npstorage -c pcs1 -b 10.0.0.1 make-cs -r /d/cs -t 1\n" +
-			"systemctl enable --now pstorage-csd",
+		"add-disk?device=/dev/sdb&device=/dev/sdc&other=+/dev/sdd+/d&tier=1": "pstorage -c pcs1 disk add /dev/sdb /dev/sdc /dev/sdd /d --tier 1",
+		"add-disk?host=h1&erase=on":              "pstorage -c pcs1 disk add DEVICE --erase",
+		"add-host?role=storage&devices=/dev/sdb": "pstorage -c pcs1 make-token --host",
+		"drop?server=1027":                       "pstorage -c pcs1 disk remove 1027",
 	} {
 		id, query, _ := strings.Cut(form, "?")
 		values, _ := url.ParseQuery(query)

@@ -48,8 +48,8 @@ func createToken(ctx context.Context, t *task) error {
 	return t.result(err, "created API token %s with the role %s", token.Name, token.Role)
 }
 
-// TakeSecret returns the API token that the dialog has created, but only once. The token is not
-// part of the dialog's state, which stays on display.
+// TakeSecret returns the API token or the join command that the dialog has created, but only once.
+// It is not part of the dialog's state, which stays on display.
 func (d *Dialog) TakeSecret() string {
 	if secret := d.secret.Swap(nil); secret != nil {
 		return *secret

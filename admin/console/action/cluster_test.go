@@ -196,6 +196,8 @@ var hostSteps = []step{
 	{form: "start-maintenance?host=host1", says: "started the maintenance of host host1"},
 	{form: "end-maintenance?host=host1", says: "ended the maintenance of host host1"},
 	{form: "remove-host?host=host1", asks: "remove chunk server 1026", refuse: true, code: admin.Refused, says: "no changes were made"},
+	{form: "add-host?role=witness", says: "created join token 0a1b"},
+	{form: "add-host?role=king", code: admin.Invalid, says: "invalid role"},
 	{form: "keep-host?host=nobody", code: admin.NotFound},
 	{form: "acknowledge-disk?disk=host1:sdz", code: admin.NotFound, says: "host host1 reports no disk sdz"},
 	{form: "acknowledge-disk?disk=host1:sda", says: "acknowledged the warning of disk host1:sda: 95%"},
@@ -320,7 +322,7 @@ func (s *session) do(step step) State {
 	id, query, _ := strings.Cut(step.form, "?")
 	values, err := url.ParseQuery(strings.ReplaceAll(query, "{node}", s.node))
 	s.must(errors.Join(err, Find(id).Check(values)))
-	dialog, err := s.dialogs.Start(Order{Action: Find(id), Values: values, User: "anna", Download: &s.download})
+	dialog, err := s.dialogs.Start(Order{Action: Find(id), Values: values, User: "anna", Download: &s.download, Site: Site{Invite: invite}})
 	s.must(err)
 	state := dialog.Await(time.Minute)
 	asked := state.Question

@@ -13,6 +13,7 @@ const hostPage = "/host?name={host}"
 var hostField = Field{Name: "host", Kind: Given}
 
 var hostActions = []*Action{
+	addHostAction, addDiskAction, addMetadataServerAction,
 	{ID: "start-maintenance", run: startMaintenance, Title: "Start the maintenance of {host}", Button: "Start maintenance",
 		Words: words("host maintenance"), Otherwise: "on", Next: hostPage, Fields: []Field{hostField},
 		About: "Highly available targets and the metadata leader move to other hosts, and the host's replicas are not rebuilt while it is down. " +

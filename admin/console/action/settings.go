@@ -5,7 +5,7 @@ import (
 )
 
 var settingActions = []*Action{
-	{ID: "set-parameter", run: setParameter, Title: "Edit {parameter}", Button: "Save",
+	{ID: "set-parameter", run: setParameter, Title: "Change a setting", Button: "Save",
 		Words: words("set-config"), Next: "/settings",
 		About: "The change applies to the whole cluster and takes effect immediately.",
 		Fields: []Field{{Name: "parameter", Kind: Given, Unlisted: true},

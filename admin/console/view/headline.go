@@ -92,7 +92,7 @@ func allWell(s *views.Status) string {
 	servers := fmt.Sprintf("All %s are up", Count(up, "chunk server"))
 	switch {
 	case up == 0:
-		return "The cluster has no chunk servers. Add one on the Hosts page."
+		return "The cluster has no chunk servers. Add a disk on the Disks page."
 	case up == 1:
 		servers = "The only chunk server is up"
 	}

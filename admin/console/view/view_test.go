@@ -4,14 +4,12 @@ import (
 	"fmt"
 	"net/url"
 	"os"
-	"slices"
 	"strings"
 	"testing"
 	"time"
 
 	"pstorage/admin/views"
 	"pstorage/internal/english"
-	"pstorage/meta/config"
 	"pstorage/meta/metapb"
 )
 
@@ -244,12 +242,5 @@ func TestTheOutlookPrefersSustainedGrowth(t *testing.T) {
 	expect(t, Outlook(&views.Status{}, day, c), Forecast(day, c))
 	if got := Outlook(&views.Status{Growth: &views.Growth{PerDay: 1 << 30, FullIn: 3 * 86400}}, day, c); !strings.Contains(got, "full in 3 days") {
 		t.Error(got)
-	}
-}
-
-func TestEveryParameterIsDescribed(t *testing.T) {
-	all := Settings(config.All(nil))
-	if len(all) != len(descriptions) || slices.ContainsFunc(all, func(s Setting) bool { return s.Description == "" || s.Value != s.Default }) {
-		t.Errorf("%+v", all)
 	}
 }
