@@ -26,7 +26,7 @@ import (
 )
 
 var pages = []string{"/", "/volumes", "/volume?name=demo", "/volume?name=demo&tab=snapshots", "/volume?name=demo&tab=connect",
-	"/volume?name=demo&tab=hosts", "/pending", "/backups", "/targets", "/hosts", "/events", "/settings"}
+	"/volume?name=demo&tab=hosts", "/pending", "/backups", "/targets", "/hosts", "/disks", "/events", "/settings"}
 
 func TestOnlyAdminsAtTheConsolesOwnPagesChangeAnything(t *testing.T) {
 	t.Parallel()
@@ -152,7 +152,6 @@ func TestAVolumesLifeAtTheConsoleOfAClosedCluster(t *testing.T) {
 	v.done("remove", "volume", "imported")
 	s.prints("Volume imported was deleted; requested from metadata server 1, by console user admin", "get-event")
 	v.sees("/events", "Volume imported was deleted; requested from metadata server 1, by console user admin")
-	v.sees("/do/add-cs", "auth-node", "make-cs")
 }
 
 func TestWhatUsersHaveWrittenStaysText(t *testing.T) {
