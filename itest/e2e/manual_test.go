@@ -25,12 +25,13 @@ var (
 	harmless = regexp.MustCompile(`^(qemu-i(o|mg) |nbdinfo |uuid=|mkdir -p \w+$|export PATH=)`)
 	// beyondUp matches commands that need more than a one-process cluster: other hosts, disks,
 	// system directories, kernel drivers, a terminal, a Proxmox VE storage, an S3 bucket, a second
-	// cluster, damaged data, earlier entries of the trash, a guest's image, or 100 GiB.
+	// cluster, three metadata servers, damaged data, earlier entries of the trash, a guest's image, or
+	// 100 GiB.
 	beyondUp = regexp.MustCompile(` (/[a-z]|-b |\./)|--follow|discover|hwflush|hotplugd|restart-services|shaman|vhost |nbd (map|list$|unmap)|\d@host|` +
 		`192\.168\.|net\.back|auth-node|require-auth|revoke-node|rotate-ca|-token|rm-mds|rm-cs -f|load-license|account-create [a-z]|--disk |--host b|vm1\.raw|` +
 		`(set-attr|attachments) fast\b|\$REPO|backup (repo|schedule) |socket=/run/db|divergence (list|resolve) |unconfirmed/|claims clear|` +
 		`disk (add|remove|grow|detach|acknowledge)|host (remove|clean)|shutdown|` +
-		`set-password|\.ova |https://example|TOKEN|trash (restore \S+ --|purge db)|-c (east|west|pcs2) `)
+		`upgrade-check|set-password|\.ova |https://example|TOKEN|trash (restore \S+ --|purge db)|-c (east|west|pcs2) `)
 )
 
 // examples returns the blocks of a page, each as its commands.
