@@ -163,12 +163,11 @@ func (v *View) volumeDeletion(tombstone uint64, n *fsmpb.Node) Deletion {
 // AllocatedBytes returns the bytes of a file's chunks.
 func (v *View) AllocatedBytes(file uint64) uint64 { return v.allocated(file) }
 
-// EarlierChunks counts the chunks of a volume's retired states. After a rollback, they hold the
-// data of the volume and its snapshots. It reads one counter for each state.
-func EarlierChunks(v *View, volume uint64) (chunks uint64) {
-	for _, file := range v.statesOf(volume) {
+// earlierChunks returns File.EarlierChunks. It reads one counter for each retired state.
+func earlierChunks(tx *txn, volume uint64) (chunks uint64) {
+	for _, file := range tx.statesOf(volume) {
 		if file != volume {
-			chunks += v.fileCounts(file).Chunks
+			chunks += tx.fileCounts(file).Chunks
 		}
 	}
 	return chunks

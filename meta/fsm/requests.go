@@ -201,6 +201,7 @@ func (tx *txn) decodeFile(r *fsmpb.FileResult) *File {
 	}
 	effective := resolve(r.Policy)
 	f := &File{ID: r.Id, Path: r.Path, Node: r.Node, Counts: counts, Snapshots: int(r.Snapshots), Policy: effective.Policy, Serving: effective.Serving}
+	f.EarlierChunks = earlierChunks(tx, r.Id)
 	if r.Parent != nil {
 		f.Parent = &ParentSnapshot{r.Parent, r.ParentPath}
 	}

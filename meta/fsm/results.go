@@ -22,6 +22,14 @@ type File struct {
 	Quotas    []Quota // of the file and of the directories above it, the nearest first
 	// DataGeneration rises when the volume may read differently without a write.
 	DataGeneration uint64
+	// EarlierChunks counts the chunks of the volume's retired states. After a rollback, they hold the
+	// data of the volume and its snapshots.
+	EarlierChunks uint64
+}
+
+// Used returns the bytes of the file's chunks, including those from before rollbacks.
+func (f *File) Used() uint64 {
+	return min((f.Counts.Chunks+f.EarlierChunks)*f.Policy.ChunkSize, f.Node.Size)
 }
 
 // ParentSnapshot is the snapshot that a clone reads from, with the path of its file.

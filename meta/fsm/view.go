@@ -15,7 +15,7 @@ func (tx *txn) file(id uint64, n *fsmpb.Node) *File {
 	f := &File{ID: id, Node: n, Policy: tx.policy(id, n), Counts: tx.fileCounts(id), Parent: tx.parentSnapshot(n),
 		Snapshots: tx.countSnapshots(id, n), Quotas: tx.quotas(id, n), Serving: tx.servingAttributes(n), UUID: tx.uuidOf(id, n),
 		Serial:         explicitSerial(tx, id, n),
-		DataGeneration: tx.dataGeneration(n)}
+		DataGeneration: tx.dataGeneration(n), EarlierChunks: earlierChunks(tx, id)}
 	if tx.directories != nil && id != Root { // n is as stored, and need not be decoded again
 		f.Path = tx.prefixOf(n.Parent) + n.Name
 	} else {

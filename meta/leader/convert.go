@@ -30,7 +30,7 @@ func (l *Leader) briefNow(v *fsm.View, f *fsm.File, a status.Degradation) *metap
 	out := briefInfo(f)
 	out.LostChunks, out.Packing = a.Lost(), l.packing.Status(v, f)
 	if !f.Node.Directory {
-		out.LostBlocks, out.EarlierChunks = l.losses.Blocks(v, f.ID), fsm.EarlierChunks(v, f.ID)
+		out.LostBlocks, out.EarlierChunks = l.losses.Blocks(v, f.ID), f.EarlierChunks
 		if all := l.monitor.Conditions(v, f.Path); len(all) > 0 {
 			out.Conditions = []*metapb.Condition{{Severity: all[0].Severity}}
 			if at := slices.IndexFunc(all, func(c health.Condition) bool { return c.Code == catalog.VolumeDoubtful }); at >= 0 {

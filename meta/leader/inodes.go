@@ -76,7 +76,7 @@ func inode(f *fsm.File) *metapb.Inode {
 	out := &metapb.Inode{Id: f.ID, Parent: n.Parent, Mode: p.Mode, Uid: p.Uid, Gid: p.Gid, Size: n.Size, Links: 1,
 		Accessed: p.Accessed, Modified: p.Modified, Changed: p.Changed, Target: n.Link, Attributes: p.Attributes,
 		Small: n.Small != 0, Revision: n.Small, Capacity: n.Capacity, Path: f.Path, Name: n.Name,
-		Space: min(f.Counts.Chunks*f.Policy.ChunkSize, n.Size)}
+		Space: f.Used()}
 	switch {
 	case n.Directory:
 		out.Kind = metapb.InodeKind_FOLDER

@@ -57,6 +57,9 @@ func TestUsedSpaceIncludesTheChunksFromBeforeARollback(t *testing.T) {
 		if got := spaceOf(t, c, now.Id); len(got) != 1 || got[0].Used != 3*metatest.ReplicaBytes {
 			t.Errorf("three chunks were written before the rollback: %v", got)
 		}
+		if in, err := c.Leader().FindInode(context.Background(), &metapb.FindInodeRequest{Id: now.Id}); in.GetSpace() != 3*metatest.ReplicaBytes {
+			t.Errorf("a mount sees %v, %v", in, err)
+		}
 	})
 }
 

@@ -24,14 +24,8 @@ type Space struct{ sessions *sessions.Registry }
 func (Space) IsLow(s *metapb.FileSpace) bool { return s.Available <= s.Capacity/lowSpaceShare }
 
 // Of returns a function that measures the space of a file, and how much more of it would fit.
-// The used space includes the chunks from before rollbacks, which still hold the data.
 func (sp Space) Of(v *fsm.View, set config.Settings) func(*fsm.File) *metapb.FileSpace {
-	r := newRooms(sp.sessions.Fleet(v, set).For(balance.Client), set.StrictFailureDomain)
-	return func(f *fsm.File) *metapb.FileSpace {
-		space := r.of(f)
-		space.Used = min((f.Counts.Chunks+fsm.EarlierChunks(v, f.ID))*f.Policy.ChunkSize, f.Node.Size)
-		return space
-	}
+	return newRooms(sp.sessions.Fleet(v, set).For(balance.Client), set.StrictFailureDomain).of
 }
 
 // AllReported reports whether every server that counts has reported its replicas, or is given up.
@@ -140,7 +134,7 @@ func (r *rooms) of(f *fsm.File) *metapb.FileSpace {
 		room = [2]uint64{r.fits(r.now, domain, f.Policy), r.fits(r.empty, domain, f.Policy)}
 		r.known[f.Policy] = room
 	}
-	return &metapb.FileSpace{File: f.ID, Available: room[0], Capacity: room[1]}
+	return &metapb.FileSpace{File: f.ID, Used: f.Used(), Available: room[0], Capacity: room[1]}
 }
 
 // fits returns how much data fits on some servers. While servers are down, new chunks may get fewer

@@ -27,7 +27,7 @@ func (s *Service) describe(v *fsm.View, t *fsmpb.Target, sessions bool) *targetp
 		if f, err := v.File(l.File); err == nil {
 			lun.Path, lun.Size, lun.Disk, lun.Serial = f.Path, f.Node.Size, f.Node.Disk, fsm.SerialOf(v, f)
 			lun.Used = min(f.Counts.Chunks*f.Policy.ChunkSize, f.Node.Size)
-			lun.UsedEarlier = fsm.EarlierChunks(v, f.ID) * f.Policy.ChunkSize
+			lun.UsedEarlier = f.EarlierChunks * f.Policy.ChunkSize
 			lun.TakenOver = f.Node.TakenOver
 			held = held || f.Node.Holder != nil
 			if f.Parent != nil && f.Parent.Path != f.Path {
