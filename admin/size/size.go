@@ -96,3 +96,18 @@ func InText(message string) string {
 	}
 	return text
 }
+
+// minBandwidth is the lowest bandwidth limit. A lower value probably lacks its unit.
+const minBandwidth = 64 << 10
+
+// ParseBandwidth parses a limit in bytes per second. The result is 0 for no limit.
+func ParseBandwidth(text string) (uint64, error) {
+	if text == "" || text == "0" || text == "none" {
+		return 0, nil
+	}
+	n, err := Parse(text)
+	if err != nil || n < minBandwidth || n > math.MaxInt64 {
+		return 0, fmt.Errorf("use a size of at least %s, such as 50M, or 0 for no limit", Format(minBandwidth))
+	}
+	return n, nil
+}

@@ -2,7 +2,6 @@ package cmdutil
 
 import (
 	"fmt"
-	"math"
 	"strconv"
 	"sync"
 	"time"
@@ -14,9 +13,6 @@ import (
 )
 
 const (
-	// minBandwidth is the lowest --bwlimit. A lower value probably lacks its unit.
-	minBandwidth = 64 << 10
-
 	// Intervals between progress lines. Without a terminal they end up in a log.
 	terminalInterval = 2 * time.Second
 	logInterval      = time.Minute
@@ -34,16 +30,11 @@ func (f *bandwidthFlag) String() string { return strconv.FormatUint(uint64(*f), 
 func (f *bandwidthFlag) Type() string   { return "size" }
 
 func (f *bandwidthFlag) Set(text string) error {
-	if text == "" || text == "0" || text == "none" {
-		*f = 0
-		return nil
+	n, err := size.ParseBandwidth(text)
+	if err == nil {
+		*f = bandwidthFlag(n)
 	}
-	n, err := size.Parse(text)
-	if err != nil || n < minBandwidth || n > math.MaxInt64 {
-		return fmt.Errorf("use a size of at least %s, such as 50M, or 0 for no limit", size.Format(minBandwidth))
-	}
-	*f = bandwidthFlag(n)
-	return nil
+	return err
 }
 
 // Progress prints how far a long command has come. A short command prints nothing. It is safe for
