@@ -56,6 +56,17 @@ func parseNamedInitiators(texts []string) ([]string, error) {
 	return names, err
 }
 
+// InitiatorNames parses a list that must name each initiator, and returns the names as the cluster
+// stores them: sorted, and in lower case.
+func InitiatorNames(text string) ([]string, error) {
+	names, err := parseInitiators([]string{strings.ToLower(text)})
+	if err == nil && (len(names) == 0 || names[0] == iscsi.NoInitiator) {
+		return nil, Errorf(Invalid, "specify the name of each initiator, such as iqn.1993-08.org.debian:01:host1")
+	}
+	slices.Sort(names)
+	return slices.Compact(names), err
+}
+
 func checkInitiator(name string) error {
 	const right = "use its iSCSI name, iqn.... (Linux: /etc/iscsi/initiatorname.iscsi; Windows: iscsicli; ESXi: esxcli iscsi adapter list)"
 	if _, err := netip.ParseAddr(strings.Trim(name, "[]")); err == nil {

@@ -19,17 +19,25 @@ func TestEachActionOfTheConsoleIsACommandThatTakesItsValues(t *testing.T) {
 		for _, typed := range []string{"1", "--help", "-y"} {
 			values := url.Values{}
 			for _, f := range act.Fields {
-				switch values.Set(f.Name, typed); f.Flag { // these two are validated while they are parsed
-				case "-l":
+				switch values.Set(f.Name, typed); { // these are validated while they are parsed
+				case f.Flag == "-l" || f.Name == "lun":
 					values.Set(f.Name, "1")
-				case "--label":
+				case f.Flag == "--bwlimit":
+					values.Set(f.Name, "1M")
+				case f.Flag == "--label":
 					values.Set(f.Name, "key="+typed)
 				}
 			}
 			if act.Script != nil {
 				continue
 			}
-			checkParses(t, act.Args(values))
+			checkCommands(t, act, values)
+			for _, f := range act.Fields {
+				if name, value, found := strings.Cut(f.When, "="); found && values.Get(name) != value {
+					values.Set(name, value)
+					checkCommands(t, act, values)
+				}
+			}
 		}
 	}
 }
@@ -65,4 +73,11 @@ func TestTheCommandsThatTheConsolePrintsForAHostParse(t *testing.T) {
 	failed := view.Disk{Servers: []views.CS{{ID: 1025}}}
 	failed.Cause = &views.Condition{Advice: catalog.ChunkServerFailing.Row().Remedy}
 	checkParses(t, failed.Replace())
+}
+
+func checkCommands(t *testing.T, act *action.Action, values url.Values) {
+	t.Helper()
+	for _, args := range act.Commands(values) {
+		checkParses(t, args)
+	}
 }

@@ -39,7 +39,7 @@ var (
 )
 
 // maxOwed may only fall.
-const maxOwed = 52
+const maxOwed = 40
 
 type operation struct{ console, api counterpart }
 
@@ -104,22 +104,30 @@ var operations = map[string]operation{
 	"backup list":            {at("/repository"), at("listBackups")},
 	"backup delete":          {owed, at("deleteBackup")},
 	"backup jobs":            {at("/backups"), at("listTasks")},
+	"backup init":            {at("create-repository"), owed},
+	"backup repo add":        {at("attach-repository"), owed},
+	"backup repo remove":     {at("remove-repository"), owed},
 	"backup repo list":       {at("/backups"), at("listBackupRepositories")},
 	"backup schedule list":   {at("/backups"), at("listBackupSchedules")},
-	"backup schedule set":    {owed, at("setBackupSchedule")},
-	"backup schedule remove": {owed, at("deleteBackupSchedule")},
-	"backup schedule run":    {owed, at("runBackupSchedule")},
+	"backup schedule set":    {at("create-backup-schedule"), at("setBackupSchedule")},
+	"backup schedule remove": {at("remove-backup-schedule"), at("deleteBackupSchedule")},
+	"backup schedule run":    {at("run-backup-schedule"), at("runBackupSchedule")},
 
 	"mirror status":  {at("/backups"), at("listMirrors")},
-	"mirror peers":   {owed, at("listMirrorPeers")},
-	"mirror create":  {owed, at("createMirror")},
-	"mirror set":     {owed, at("updateMirror")},
-	"mirror sync":    {owed, at("syncMirror")},
-	"mirror demote":  {owed, at("demoteMirror")},
-	"mirror promote": {owed, at("promoteMirror")},
-	"mirror resync":  {owed, at("resyncMirror")},
-	"mirror clone":   {owed, at("cloneMirror")},
-	"mirror remove":  {owed, at("deleteMirror")},
+	"mirror peers":   {at("/backups"), at("listMirrorPeers")},
+	"mirror create":  {at("create-mirror"), at("createMirror")},
+	"mirror set":     {at("edit-mirror"), at("updateMirror")},
+	"mirror sync":    {at("sync-mirror"), at("syncMirror")},
+	"mirror demote":  {at("demote-mirror"), at("demoteMirror")},
+	"mirror promote": {at("promote-mirror"), at("promoteMirror")},
+	"mirror resync":  {at("resync-mirror"), at("resyncMirror")},
+	"mirror clone":   {at("clone-mirror"), at("cloneMirror")},
+	"mirror remove":  {at("remove-mirror"), at("deleteMirror")},
+
+	"mirror invite":   {at("invite-peer"), grantsAccess},
+	"mirror join":     {at("join-peer"), grantsAccess},
+	"mirror set-peer": {at("edit-peer"), owed},
+	"mirror unpair":   {at("unpair"), owed},
 
 	"nbd export":              {at("nbd-export"), at("createExport")},
 	"nbd unexport":            {at("nbd-unexport"), at("deleteExport")},
@@ -191,11 +199,10 @@ var commandLineOnly = map[counterpart]string{
 		discover, export-check, sign-license, version`,
 	grantsAccess: `console link, list-tokens, revoke-token, revoke-node, require-auth, encrypt-data, rotate-ca,
 		require-encryption,
-		set-password, mirror invite, mirror join`,
+		set-password`,
 	stopsServers: `shutdown`,
 	automatic:    `backup renew-locks`,
-	owed: `backup check, backup init, backup prune, backup repo add, backup repo remove, backup repo set,
-		mirror set-peer, mirror unpair,
+	owed: `backup check, backup prune, backup repo set,
 		shaman add, shaman del, shaman info, shaman leave, shaman list-supported-roles, shaman move-from, shaman set, shaman set-roles,
 		scrub, divergence dump, divergence list, divergence resolve, make-report, upgrade-check, list-nodes,
 		view-license, load-license, update-license, rm-license`,

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"io"
+	"net"
 	"net/http"
 	"net/url"
 	"strconv"
@@ -20,12 +21,17 @@ import (
 // progress.
 const quickDialogTimeout = 1500 * time.Millisecond
 
+// prepareTimeout is how long a form waits for its choices and its plan, which take several calls.
+const prepareTimeout = 10 * time.Second
+
 type formData struct {
 	*action.Action
 	Fields, More []entry
 	Volume       string // whose page has led here
 	Line, Back   string
 	Problem      string
+	IsSequence   bool     // Line has the commands of several steps
+	Plan         string   // what submitting the form confirms
 	Hosts        []string // that can take a resource
 }
 
@@ -59,22 +65,35 @@ func (c *Console) form(p *page) {
 	if a == nil {
 		return
 	}
-	for _, f := range a.Fields {
-		if !p.Query.Has(f.Name) && f.Kind != action.Selection {
-			p.Query.Set(f.Name, f.Default)
-		}
-	}
-	showForm(p, http.StatusOK, a, p.Query, "")
+	c.showForm(p, http.StatusOK, a, p.Query, "")
 }
 
-func showForm(p *page, code int, a *action.Action, values url.Values, problem string) {
+// prepare adapts a form to the cluster. If that fails, the form can still be submitted.
+func (c *Console) prepare(p *page, a *action.Action, values url.Values) (_ *action.Form, problem string) {
+	form := &action.Form{Values: values, Fresh: p.request.Method != http.MethodPost}
+	if local, ok := p.request.Context().Value(http.LocalAddrContextKey).(*net.TCPAddr); ok {
+		form.Address = local.IP.String()
+	}
+	ctx, cancel := context.WithTimeout(p.request.Context(), prepareTimeout)
+	defer cancel()
+	if p.Picture.Trouble != "" { // the layout says so
+		cancel()
+	}
+	if err := c.dialogs.Prepare(ctx, p.User.Name, a, form); err != nil && p.Picture.Trouble == "" {
+		problem = english.Sentence(err.Error())
+	}
+	return form, problem
+}
+
+func (c *Console) showForm(p *page, code int, a *action.Action, values url.Values, problem string) {
+	form, unprepared := c.prepare(p, a, values)
 	if show := ownForms[a.ID]; show != nil {
 		show(p, ownForm{a, code, values, a.Line(p.site(), values), problem})
 		return
 	}
-	data := formData{Action: a, Volume: values.Get("volume"), Line: a.Line(p.site(), values), Problem: problem, Back: "/"}
-	for _, f := range a.Fields {
-		switch e := (entry{f, values.Get(f.Name), first(values[f.Name], action.MaxSelection+1)}); {
+	data := formData{Action: a, Volume: values.Get("volume"), Line: a.Line(p.site(), values), Problem: cmp.Or(problem, unprepared), Plan: form.Plan, Back: "/"}
+	for _, f := range form.Fields {
+		switch e := (entry{f, f.Shown(values.Get(f.Name)), first(values[f.Name], action.MaxSelection+1)}); {
 		case f.Kind == action.Secret:
 			data.Fields = append(data.Fields, entry{Field: f})
 		case f.More && e.Value == "":
@@ -83,6 +102,7 @@ func showForm(p *page, code int, a *action.Action, values url.Values, problem st
 			data.Fields = append(data.Fields, e)
 		}
 	}
+	data.IsSequence = len(a.Commands(values)) > 1
 	data.Hosts = views.Map(first(p.Picture.HA.Nodes, maxWays*maxWays), func(n views.HANode) string { return n.Name })
 	p.Section = sectionOf(a.Next)
 	switch {
@@ -97,6 +117,9 @@ func showForm(p *page, code int, a *action.Action, values url.Values, problem st
 // sectionOf returns the part of the navigation that a page belongs to.
 func sectionOf(address string) string {
 	name, _, _ := strings.Cut(address[1:], "?")
+	if name == "repository" {
+		return "backups"
+	}
 	return strings.TrimSuffix(name, "s") + "s"
 }
 
@@ -116,13 +139,13 @@ func (c *Console) do(p *page) {
 	err := p.request.ParseForm()
 	values := p.request.PostForm
 	if err = cmp.Or(err, a.Check(values)); err != nil {
-		showForm(p, http.StatusUnprocessableEntity, a, values, english.Sentence(err.Error()))
+		c.showForm(p, http.StatusUnprocessableEntity, a, values, english.Sentence(err.Error()))
 		return
 	}
 	order := action.Order{Action: a, Values: values, Site: p.site(), User: p.User.Name}
 	switch {
 	case a.Script != nil:
-		showForm(p, http.StatusOK, a, values, "")
+		c.showForm(p, http.StatusOK, a, values, "")
 	case a.Download != "":
 		c.download(p, order)
 	default:
@@ -134,7 +157,7 @@ func (c *Console) do(p *page) {
 func (c *Console) start(p *page, order action.Order) *action.Dialog {
 	dialog, err := c.dialogs.Start(order)
 	if err != nil {
-		showForm(p, http.StatusTooManyRequests, order.Action, order.Values, english.Sentence(err.Error()))
+		c.showForm(p, http.StatusTooManyRequests, order.Action, order.Values, english.Sentence(err.Error()))
 		return nil
 	}
 	p.log.Info("console task started", "user", order.User, "command", dialog.State().Line)
@@ -149,7 +172,7 @@ func (c *Console) begin(p *page, order action.Order) {
 	if state := dialog.Await(quickDialogTimeout); state.Running() || state.Succeeded() {
 		p.follow(state)
 	} else {
-		showForm(p, http.StatusUnprocessableEntity, order.Action, order.Values, state.Output)
+		c.showForm(p, http.StatusUnprocessableEntity, order.Action, order.Values, state.Output)
 	}
 }
 
@@ -177,7 +200,7 @@ func (c *Console) download(p *page, order action.Order) {
 	case file.begun:
 		panic(http.ErrAbortHandler) // so that the browser does not take a part for the whole
 	default:
-		showForm(p, http.StatusUnprocessableEntity, order.Action, order.Values, state.Output)
+		c.showForm(p, http.StatusUnprocessableEntity, order.Action, order.Values, state.Output)
 	}
 }
 

@@ -5,8 +5,10 @@ import (
 	"context"
 	"net/http"
 	"slices"
+	"strings"
 	"time"
 
+	"pstorage/admin"
 	"pstorage/admin/console/view"
 	"pstorage/admin/views"
 	"pstorage/internal/english"
@@ -21,11 +23,17 @@ type backupsData struct {
 	Schedules    listing[views.BackupSchedule]
 	Mirrors      listing[views.Mirror]
 	Repositories []views.RegisteredRepository
+	Peers        []views.MirrorPeer
+	Token        string // for the peer that the user has just invited
 	Problem      string
 }
 
 // backups shows what the cluster knows. It sends no request to a repository.
 func (c *Console) backups(p *page) {
+	if name := p.Query.Get("mirror"); name != "" {
+		c.mirror(p, name)
+		return
+	}
 	const rows = pageRows / 5
 	data := backupsData{Restores: paged(p, view.Restoring(p.Picture.Volumes), rows, "restores")}
 	data.Problem = p.ask(func(ctx context.Context) (err error) {
@@ -35,10 +43,46 @@ func (c *Console) backups(p *page) {
 		jobs, jobsErr := c.cluster.Jobs(ctx)
 		schedules, schedulesErr := c.cluster.BackupSchedules(ctx)
 		mirrors, mirrorsErr := c.cluster.Mirrors(ctx)
+		peers, peersErr := c.cluster.MirrorPeers(ctx)
+		data.Peers = first(peers, pageRows)
 		data.Jobs, data.Schedules, data.Mirrors = paged(p, jobs.Jobs, rows, "jobs"), paged(p, schedules, rows, "schedules"), paged(p, mirrors, rows, "mirrors")
-		return cmp.Or(jobsErr, schedulesErr, mirrorsErr)
+		return cmp.Or(jobsErr, schedulesErr, mirrorsErr, peersErr)
 	})
-	p.show("backups", "backups", "Backups", data)
+	data.Token = c.takeSecret(p)
+	p.Section, p.Live = "backups", data.Token == "" // an update would remove the token
+	p.render(http.StatusOK, "backups", "Backups", data)
+}
+
+type mirrorData struct {
+	views.Mirror
+	Members listing[string]
+	Problem string
+}
+
+func (c *Console) mirror(p *page, name string) {
+	data, unknown := mirrorData{}, false
+	data.Problem = p.ask(func(ctx context.Context) (err error) {
+		data.Mirror, err = c.cluster.Mirror(ctx, name)
+		unknown = admin.CodeOf(err) == admin.NotFound
+		return err
+	})
+	if unknown {
+		p.missing("Mirror " + name + " does not exist.")
+		return
+	}
+	data.Name, data.Members = name, paged(p, data.Volumes, pageRows, "page")
+	p.show("backups", "mirror", "Mirror "+name, data)
+}
+
+// RestoredName suggests a name for a restored volume or directory: its own, if no volume has that
+// or is below it, as in a new cluster.
+func (p *page) RestoredName(original string) string {
+	name := strings.TrimSuffix(original, "/")
+	i, _ := slices.BinarySearchFunc(p.Picture.Volumes, name+"/", func(v *view.Volume, name string) int { return strings.Compare(v.Name, name) })
+	if p.Picture.volume(name) != nil || i < len(p.Picture.Volumes) && strings.HasPrefix(p.Picture.Volumes[i].Name, name+"/") {
+		return name + "-restored"
+	}
+	return name
 }
 
 type repositoryData struct {

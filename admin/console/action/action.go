@@ -12,7 +12,8 @@
 //
 // Invariants:
 //   - What a user types is one argument of that line, and never a flag (Action.Args).
-//   - No field becomes the name of a file on the server.
+//   - No field becomes the name of a file on the server, except for the directory of a backup
+//     repository. That must be empty or hold a repository.
 //   - Passwords appear neither in the line nor in a dialog's state.
 //
 // Goroutines: one for each dialog. Dialogs.mu guards the list and Dialog.mu one dialog; nothing
@@ -28,6 +29,7 @@ import (
 	"slices"
 	"strings"
 
+	"pstorage/admin"
 	"pstorage/internal/shell"
 )
 
@@ -55,11 +57,16 @@ type Field struct {
 	Flag             string
 	Example, Default string
 	Choices          []string
-	Optional         bool
-	More             bool // few need it: it is folded away
-	List             bool // each space-separated word is passed separately
-	Clears           bool // an empty value is passed too, since it clears a setting
-	Unlisted         bool // it is not an argument itself
+	None             string // what the empty choice is called
+	// When is NAME=VALUE if the field applies only while another one has that value.
+	When     string
+	Optional bool
+	More     bool // few need it: it is folded away
+	List     bool // each space-separated word is passed separately
+	Quoted   bool // a word of the list may have spaces if it is in double quotes
+	Location bool // a URL, into which a user may write credentials by mistake
+	Clears   bool // an empty value is passed too, since it clears a setting
+	Unlisted bool // it is not an argument itself
 }
 
 // Action is something that an administrator can do.
@@ -78,7 +85,11 @@ type Action struct {
 	// Words nor run.
 	Script func(Site, url.Values) string
 
-	run func(context.Context, *task) error
+	// commands returns the arguments of each command, if the action stands for several.
+	commands func(*Action, url.Values) [][]string
+	// prepare adapts the form to the state of the cluster, which it must not change.
+	prepare func(context.Context, *admin.Client, *Form) error
+	run     func(context.Context, *task) error
 }
 
 // Site is how commands reach the cluster.
@@ -102,6 +113,9 @@ func All() []*Action { return slices.Clone(catalog) }
 
 // value returns what was entered. Names that a page has given may have spaces around them.
 func (f Field) value(values url.Values) string {
+	if !f.applies(values) {
+		return ""
+	}
 	if f.Kind == Given || f.Kind == Secret || f.Kind == Selection {
 		return values.Get(f.Name)
 	}
@@ -115,8 +129,11 @@ func (a *Action) Check(values url.Values) error {
 		if n := len(values[f.Name]); f.Kind == Selection && (n == 0 || n > MaxSelection) {
 			return fmt.Errorf("select between 1 and %d volumes", MaxSelection)
 		}
-		if !f.Optional && f.value(values) == "" {
+		if !f.Optional && f.applies(values) && f.value(values) == "" {
 			return fmt.Errorf("%s is required", cmp.Or(f.Label, f.Name))
+		}
+		if value := f.value(values); f.Location && withoutCredentials(value) != value {
+			return fmt.Errorf("%s must not contain credentials, because all users can see it", f.Label)
 		}
 	}
 	return nil
@@ -124,13 +141,13 @@ func (a *Action) Check(values url.Values) error {
 
 // arguments returns the values that the field adds to the command line.
 func (f Field) arguments(values url.Values) []string {
-	switch value := f.value(values); {
-	case f.Kind == Secret || f.Unlisted || value == "" && f.Optional && !f.Clears:
+	switch value := f.Shown(f.value(values)); {
+	case f.Kind == Secret || f.Unlisted || !f.applies(values) || value == "" && f.Optional && !f.Clears:
 		return nil
 	case value == "" && !f.Optional:
 		return []string{strings.ToUpper(f.Name)}
 	case value != "" && f.List:
-		return strings.Fields(value)
+		return f.split(value)
 	default:
 		return []string{value}
 	}
@@ -166,6 +183,14 @@ func (a *Action) Args(values url.Values) []string {
 	return slices.Concat(a.Words, plain, flags)
 }
 
+// Commands returns the arguments of each command that the action stands for.
+func (a *Action) Commands(values url.Values) [][]string {
+	if a.commands != nil {
+		return a.commands(a, values)
+	}
+	return [][]string{a.Args(values)}
+}
+
 // Line returns what has to be typed in a shell to do the same.
 func (a *Action) Line(site Site, values url.Values) string {
 	if a.Script != nil {
@@ -174,7 +199,11 @@ func (a *Action) Line(site Site, values url.Values) string {
 	if a.isBulk() && len(values[selection.Name]) > 1 {
 		return a.bulkLines(site, values)
 	}
-	line := Shell(slices.Concat([]string{"pstorage"}, site.Flags, a.Args(values))...)
+	var lines []string
+	for _, args := range a.Commands(values) {
+		lines = append(lines, Shell(slices.Concat([]string{"pstorage"}, site.Flags, args)...))
+	}
+	line := strings.Join(lines, "\n")
 	if a.Download != "" {
 		line += " > " + Shell(a.FileName(values))
 	}

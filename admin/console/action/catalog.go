@@ -8,6 +8,7 @@ import (
 )
 
 var catalog = slices.Concat(volumeActions, bulkActions, snapshotActions, cloneActions, backupActions, labelActions, trashActions, lossActions,
+	lunActions, repositoryActions, backupScheduleActions, mirrorActions, peerActions,
 	attachmentActions, servingActions, iscsiActions, hostGroupActions, serverActions, hostActions, accountActions, automationActions, settingActions)
 
 // Pages that show the results.
@@ -16,6 +17,7 @@ const (
 	snapshotsPage = volumePage + "&tab=snapshots"
 	connectPage   = volumePage + "&tab=connect"
 	targetPage    = "/target?name={target}"
+	backupsPage   = "/backups"
 )
 
 // Fields that several actions have.

@@ -385,6 +385,7 @@ func TestEveryActionAgainstACluster(t *testing.T) {
 	}
 	s.checkReportsAndExport()
 	s.checkBackups()
+	s.checkJobs()
 	for _, a := range catalog {
 		if a.Script == nil && !s.done[a.ID] {
 			t.Errorf("no step for %s", a.ID)

@@ -56,6 +56,7 @@ type State struct {
 	ID, User          string
 	Title, Line, Next string // as Action returns them
 	Report            bool   // as in Action
+	Form              string // address of its form, filled in but for the secrets
 	Began, Ended      time.Time
 	Progress          string
 	Output            string     // notices, and then the result or the error
@@ -132,7 +133,7 @@ func (l *Dialogs) Start(o Order) (*Dialog, error) {
 	}
 	ctx, stop := context.WithCancel(l.alive)
 	d := &Dialog{stop: stop, answers: make(chan bool, 1), asking: make(chan struct{}, 1), done: make(chan struct{}),
-		state: State{ID: rand.Text(), User: o.User, Began: time.Now(), Report: o.Action.Report,
+		state: State{ID: rand.Text(), User: o.User, Began: time.Now(), Report: o.Action.Report, Form: o.Action.formPage(o.Values),
 			Title: o.Action.Heading(o.Values), Line: o.Action.Line(o.Site, o.Values), Next: o.Action.NextPage(o.Values)}}
 	l.add(d)
 	l.running.Go(func() {

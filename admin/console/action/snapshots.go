@@ -23,10 +23,10 @@ var snapshotActions = []*Action{
 		About: "Snapshots are created automatically, and the oldest are deleted. Clear all fields to disable the schedule.",
 		Fields: []Field{volume, keep("hourly", "Hourly snapshots to keep", "24"),
 			keep("daily", "Daily snapshots to keep", "7"), keep("weekly", "Weekly snapshots to keep", "4")}},
-	{ID: "switch", run: rollBack, Title: "Roll back to {snapshot}", Button: "Roll back",
-		Words: words("snapshot rollback"), Next: snapshotsPage, Fields: []Field{snapshot, claimClearing}, Destroys: true,
-		About: "The volume immediately reverts to the contents of the snapshot. " +
-			"All snapshots are kept. The volume must not be in use, so shut down its guest first."},
+	{ID: "switch", run: rollBack, prepare: prepareRollback, commands: rollbackCommands, Title: "Roll back to {snapshot}", Button: "Roll back",
+		Words: words("snapshot rollback"), Next: snapshotsPage, Destroys: true,
+		Fields: []Field{snapshot, claimClearing, prepared("plan"), prepared("target"), prepared("lun")},
+		About:  "The volume immediately reverts to the contents of the snapshot. All snapshots are kept. Shut down its guest, or unmount it, first."},
 	{ID: "export", run: exportSnapshot, Title: "Export {snapshot}", Button: "Download",
 		Words: words("export"), Next: snapshotsPage, Download: "{snapshot}.export",
 		About: "The download is a sparse, checksummed backup. Use the import command to restore it to any cluster.",
@@ -74,15 +74,6 @@ func scheduleSnapshots(ctx context.Context, t *task) error {
 	}
 	v, err := t.admin.ScheduleSnapshots(ctx, t.text("volume"), &s)
 	return t.result(err, "snapshots of %s: %s", v.Name, v.Schedule)
-}
-
-func rollBack(ctx context.Context, t *task) error {
-	plan, err := t.admin.PlanRollback(ctx, t.text("snapshot"))
-	if err := t.confirm(ctx, plan, err); err != nil {
-		return err
-	}
-	_, err = t.admin.Rollback(t.clearingClaims(ctx), plan)
-	return t.result(err, "rolled back %s to %s", plan.Snapshot.Volume, plan.Snapshot.At())
 }
 
 func exportSnapshot(ctx context.Context, t *task) error {

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"fmt"
+	"slices"
 	"strconv"
 
 	"pstorage/admin"
@@ -27,6 +28,12 @@ func (t *task) text(name string) string {
 		}
 	}
 	return ""
+}
+
+// list returns the words of a field.
+func (t *task) list(name string) []string {
+	i := slices.IndexFunc(t.Action.Fields, func(f Field) bool { return f.Name == name })
+	return t.Action.Fields[i].split(t.text(name))
 }
 
 // number parses a field. An empty one is 0.
@@ -58,6 +65,8 @@ func (t *task) attributes() attr.Values {
 	return values
 }
 
+var errNotConfirmed = admin.Errorf(admin.Refused, "not confirmed; no changes were made")
+
 // prompt is a question that an action composes from plans.
 type prompt string
 
@@ -70,7 +79,7 @@ func (t *task) confirm(ctx context.Context, plan interface{ Question() string },
 		return err
 	}
 	if question := plan.Question(); question != "" && !t.dialog.ask(ctx, question) {
-		return admin.Errorf(admin.Refused, "not confirmed; no changes were made")
+		return errNotConfirmed
 	}
 	return nil
 }

@@ -99,7 +99,18 @@ async function live() {
 function valuesOf(form) {
   const values = new URLSearchParams(new FormData(form));
   for (const secret of form.querySelectorAll('[type=password]')) values.delete(secret.name);
+  for (const {name, value} of form.querySelectorAll('[data-location]')) {
+    if (value.includes('@')) values.delete(name); // it may have credentials
+  }
   return values;
+}
+
+// showApplicable hides the fields that depend on another choice, and keeps them out of the request.
+function showApplicable() {
+  for (const part of document.querySelectorAll('[data-when]')) {
+    const [name, value] = part.dataset.when.split('='), control = $('input, select', part);
+    part.hidden = control.disabled = (control.form.elements[name]?.value ?? '') !== value;
+  }
 }
 
 function search(form) {
@@ -146,14 +157,17 @@ let typing;
 document.addEventListener('input', ({target: {form}}) => {
   clearTimeout(typing);
   if (form?.matches('[data-search]')) typing = setTimeout(search, 120, form);
+  if (form?.matches('[data-line]')) showApplicable();
   if (form?.matches('[data-line]')) typing = setTimeout(showLine, 60, form);
 });
 
 document.addEventListener('change', ({target}) => {
   if (target.matches('[data-select-all]')) for (const box of boxes()) box.checked = target.checked;
   showSelection();
+  showApplicable();
 });
 addEventListener('pageshow', showSelection);
+addEventListener('pageshow', showApplicable);
 
 document.addEventListener('click', ({target}) => {
   closeMenus(target);
@@ -180,5 +194,6 @@ addEventListener('pageshow', () => { for (const form of document.forms) form.ari
 
 remember('zone', `${-new Date().getTimezoneOffset()}|${Intl.DateTimeFormat().resolvedOptions().timeZone}`);
 $('[data-submit]')?.submit();
-$('[data-line] .field :is(input, select)')?.focus();
+showApplicable();
+$('[data-line] .field :is(input, select):enabled')?.focus();
 if ('live' in document.body.dataset) setTimeout(live, interval / 2);

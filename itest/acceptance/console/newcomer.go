@@ -91,11 +91,9 @@ func (t Trial) useVolume(ctx context.Context, w *window, demo string) error {
 		return err
 	}
 	w.Click("Roll back")
-	w.See("Equivalent command")
-	w.Click("Roll back")
 	w.See("All changes since its most recent snapshot will be lost.")
 	w.look("question")
-	w.Click("Confirm")
+	w.Click("Roll back")
 	w.See("rolled back guest to guest@first-boot")
 	return t.boots(ctx, uri, 1)
 }
