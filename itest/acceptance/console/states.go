@@ -114,7 +114,7 @@ func (t tour) healthy() {
 	t.w.Click("Windows")
 	t.w.See("-ChapUsername 'esx'")
 	t.w.look("connect-windows")
-	t.page("add-server", "do/add-cs", "make-cs")
+	t.page("add-host", "do/add-host", "Create join command")
 	t.page("accounts", "accounts", account)
 	t.w.Open(t.console)
 	t.do(func() error { return <-loaded })
