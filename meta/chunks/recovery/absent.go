@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"pstorage/meta/chunks/sessions"
+	"pstorage/meta/config"
 	"pstorage/meta/fsm"
 	"pstorage/meta/fsm/fsmpb"
 )
@@ -44,9 +45,18 @@ func (e *Engine) newAbsenceWait() absenceWait {
 	return absenceWait{e.sessions, e.leader.Settings().OfflineAfter, map[uint64]bool{}}
 }
 
+func (w absenceWait) grace() time.Duration { return min(absenceGrace, w.offlineAfter) }
+
+// BriefWait reports whether crashed chunks of a file wait for members that are down only for the
+// returned time, and not for the offline timeout.
+func (e *Engine) BriefWait(v *fsm.View, file uint64) (time.Duration, bool) {
+	w := absenceWait{e.sessions, config.Parse(v.Config()).OfflineAfter, map[uint64]bool{}}
+	return w.grace(), w.isUrgent(v, file)
+}
+
 // over reports whether a chunk has waited long enough. Maintenance does not extend the wait.
 func (w absenceWait) over(v *fsm.View, file uint64, r resolution, up map[uint32]*sessions.Session) bool {
-	grace := min(absenceGrace, w.offlineAfter)
+	grace := w.grace()
 	if !slices.ContainsFunc(slices.Collect(maps.Values(up)), func(s *sessions.Session) bool { return s.Age() >= grace }) {
 		return false // all may have been down for long, and are starting now
 	}

@@ -190,6 +190,17 @@ func TestTheCommandThatTheStatusNamesEndsTheWait(t *testing.T) {
 	}
 }
 
+func TestTheStatusAdvisesNoLossForAVolumeThatWaitsBriefly(t *testing.T) {
+	play(t, func(t *testing.T, c *scene) {
+		c.setWriteCache(t, metapb.WriteCacheOff, new(uint32(metapb.WriteCacheOff)))
+		c.crashWithout(sessions.CauseMachineDied)
+		time.Sleep(3 * time.Second)
+		if says := c.condition(t, "chunks-offline"); !strings.Contains(says, "for about 10 s") || strings.Contains(says, "acknowledge-loss") {
+			t.Errorf("the status says %s", says)
+		}
+	})
+}
+
 func TestAnotherMemberIsTriedIfOneHasABadBlock(t *testing.T) {
 	play(t, func(t *testing.T, c *scene) {
 		c.s[0].Torn.Store(true)

@@ -37,6 +37,22 @@ func TestFailedDisksAreRebuiltAtOnceAndBeyondTheOfflineLimit(t *testing.T) {
 	})
 }
 
+// Otherwise the status advises a smaller failure domain beside the replacement of the disk.
+func TestAFailedDiskIsTheCauseForChunksThatWereNeverOnIt(t *testing.T) {
+	play(t, func(t *testing.T, c *scene) {
+		c.failDisk(t, 2, false)
+		c.Within(5*time.Second, "it is dropped", func() bool { return c.whole(0, 1) })
+		c.Create("/new", 3, 2)
+		c.Client('b', 1).Open("/new").Allocate(1)
+		time.Sleep(time.Minute)
+		conditions := c.status(t).Conditions
+		i := slices.IndexFunc(conditions, func(c *metapb.Condition) bool { return c.Code == "chunks-degraded" && slices.Contains(c.Objects, "new") })
+		if i < 0 || conditions[i].Cause == 0 || !strings.Contains(conditions[conditions[i].Cause-1].Summary, "/disk: broken") {
+			t.Errorf("the missing replicas are not blamed on the disk: %v", conditions)
+		}
+	})
+}
+
 func TestAHungDiskIsRebuiltAfterTheTimeout(t *testing.T) {
 	play(t, func(t *testing.T, c *scene) {
 		c.Config("mds.wd.offline_tout", "30s")

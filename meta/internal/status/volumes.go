@@ -206,10 +206,14 @@ func (j *volumeJudge) offlineChunks(a Degradation, down []uint32) health.Conditi
 	case a.unverified > 0:
 		c.What += "The available replicas were being written during a crash, and wait for those on " + serverNames(down)
 		c.Advice = "start " + serverNames(down) + `, or continue now with "pstorage acknowledge-loss --continue VOLUME", which may lose `
-		if j.recovery.Unproven(j.file) {
+		switch wait, brief := j.recovery.BriefWait(j.v, j.file); {
+		case j.recovery.Unproven(j.file):
 			c.What += " without a time limit, because no available replica is known to have a valid copy of every block"
 			c.Advice += "the invalid blocks and unflushed writes"
-		} else {
+		case brief:
+			c.What += " for about " + english.Duration(wait) + " if all blocks prove valid"
+			c.Advice = "wait, or start " + serverNames(down)
+		default:
 			c.What += " for at most " + english.Duration(config.Parse(j.v.Config()).OfflineAfter) + " if all blocks prove valid"
 			c.Advice += "unflushed writes"
 		}
@@ -232,7 +236,7 @@ func (j *volumeJudge) lacking(down []uint32, c health.Condition) health.Conditio
 			c.Advice = "start " + serverNames(stopped)
 		}
 	case short != nil:
-		c.What, c.Advice = c.What+" because "+short.String(), short.Advice()
+		c.What, c.Advice, c.Cause = c.What+" because "+short.String(), short.Advice(), short.cause
 	case c.Stuck:
 		c.What += ". Replicas that need a full chunk server cannot be rebuilt"
 		c.Advice = "add chunk servers, or free space on those that are full"
