@@ -233,6 +233,12 @@ func TestHealthIsWhatTheMetadataServersSay(t *testing.T) {
 	}
 }
 
+func TestChunksAreNotCalledGoodWhileTheHealthIsUnknown(t *testing.T) {
+	if text := summaryOf(views.NewStatus(&metapb.StatusReply{Health: metapb.Condition_UNKNOWN, Chunks: 3, Healthy: 3})); !strings.Contains(text, "Chunks: [!]") {
+		t.Error(text)
+	}
+}
+
 // Each chunk counts once, in its gravest state. No chunk counts as good that is not.
 func TestSharesOfChunksDoNotOverlap(t *testing.T) {
 	text := summaryOf(views.NewStatus(&metapb.StatusReply{Chunks: 10, Healthy: 2, Degraded: 8, Unwritable: 5, Lost: 1}))

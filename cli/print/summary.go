@@ -126,6 +126,7 @@ func summarizeData(s views.Status, l *summary) {
 		return c.Is(catalog.BlocksLost) || c.Is(catalog.ShardsUnavailable)
 	})
 	if good := c.Degraded+c.Blocked+c.Offline == 0 && !lost; l.all || !good && s.States == nil {
+		good = good && s.Health != "unknown" // the counts may precede the servers' reports
 		l.add(markLevel(good), "Chunks: %s %s healthy, %s degraded, %s blocked, %s offline, %d replicating", mark(good),
 			chunkShare(c, c.Healthy), chunkShare(c, less(c.Degraded, c.Blocked)), chunkShare(c, less(c.Blocked, c.Offline)), chunkShare(c, c.Offline), c.Replicating)
 	}
