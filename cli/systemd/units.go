@@ -149,6 +149,11 @@ func Begin(ctx context.Context, unit string) error {
 	return err
 }
 
+// Forget clears the failure of a stopped unit that will not start again.
+func Forget(ctx context.Context, unit string) {
+	_, _ = systemctl(ctx, "reset-failed", unit) // it fails for a unit that is no longer loaded
+}
+
 // Stop stops a unit if it runs, and waits until its daemon has ended or was killed.
 func Stop(ctx context.Context, unit string) error {
 	_, err := systemctl(ctx, "stop", unit)

@@ -199,6 +199,7 @@ func forgetStep(env *cmdutil.Env, s host.Service) plan.Step {
 			if err := systemd.Stop(ctx, systemd.ChunkServer(s.Dir)); err != nil {
 				return err
 			}
+			systemd.Forget(ctx, systemd.ChunkServer(s.Dir))
 		}
 		if _, err := host.ForgetService(env.Layout(), s.Dir); err != nil {
 			return err
