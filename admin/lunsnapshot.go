@@ -70,7 +70,7 @@ func (c *Client) LUNSnapshot(ctx context.Context, uuid string) (s views.Snapshot
 		return s, Errorf(Invalid, "a snapshot UUID is required (-u UUID)")
 	}
 	if _, err := snapshotID(uuid); err != nil {
-		return s, err
+		return s, Errorf(Invalid, `invalid UUID %q; "pstorage iscsi snapshot-list" shows the UUID of each snapshot`, uuid)
 	}
 	if s, err = c.Snapshot(ctx, uuid); err != nil {
 		return s, err

@@ -71,7 +71,7 @@ var (
 		Meaning: "A chunk server has been down for longer than mds.wd.offline_tout, or its disk has failed. The cluster no longer waits for it.",
 		Remedy: `start the chunk server{|s}. If a disk has failed, run "pstorage disk replace ID DEVICE" on its host. If a host is permanently lost, ` +
 			`run "pstorage host remove HOST"`,
-		Event: Event{Ended: "{is|are} no longer offline"},
+		Event: Event{Ended: "{has|have} returned or been removed"},
 	})
 	ChunkServerUnanswering = define(Row{
 		Code: "chunk-server-unanswering", System: Metadata, Severities: []Severity{Degraded, Warning}, Runbook: "troubleshooting/partition.md",

@@ -38,7 +38,7 @@ var backupScheduleActions = []*Action{
 		About: "If you keep fewer backups, the schedule deletes the older ones."},
 	{ID: "run-backup-schedule", run: runBackupSchedule, Title: "Run backup schedule {name}", Button: "Back up now",
 		Words: words("backup schedule run --no-wait"), Next: backupsPage, Fields: []Field{scheduleName},
-		About: "All volumes of the schedule are backed up now. The backups count toward its retention."},
+		About: "All volumes of the schedule are backed up now. The backups count toward its retention, so they replace earlier ones of the same day or hour."},
 	{ID: "remove-backup-schedule", run: removeBackupSchedule, Title: "Remove backup schedule {name}", Button: "Remove",
 		Words: words("backup schedule remove"), Next: backupsPage, Fields: []Field{scheduleName}, Destroys: true,
 		About: "Running backups are stopped. Existing backups are kept, and no longer expire."},
