@@ -66,6 +66,7 @@ func (s *session) checkRepositories() {
 	for _, step := range []step{
 		{form: create + "name=nas&directory=relative", code: admin.Invalid, says: "absolute path"},
 		{form: create + "name=nas&directory=" + occupied, code: admin.Exists, says: "is not empty"},
+		{form: create + "name=nas&directory=" + directory + "/mistyped", code: admin.Invalid, says: "is mounted"},
 		{form: create + "name=local&directory=" + directory, code: admin.Exists, says: "repository local already exists"},
 		{form: "create-repository?store=Directory&password=hushed&again=other&name=nas&directory=" + directory, code: admin.Invalid, says: "do not match"},
 		{form: create + "name=a/b&directory=" + directory, code: admin.Invalid, says: "created a repository in"},

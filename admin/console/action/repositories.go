@@ -137,6 +137,7 @@ func initRepository(ctx context.Context, t *task, o admin.RepositoryOptions) err
 }
 
 // checkEmpty keeps the metadata server from writing among the files of the system or of a server.
+// Only the last element of the path may be missing.
 func checkEmpty(l objects.Location) error {
 	if l.IsS3() {
 		return nil
@@ -145,10 +146,14 @@ func checkEmpty(l objects.Location) error {
 	if slices.ContainsFunc(entries, func(e fs.DirEntry) bool { return e.Name() != "lost+found" }) {
 		return admin.Errorf(admin.Exists, "%s is not empty", l)
 	}
-	if errors.Is(err, fs.ErrNotExist) {
-		return nil
+	if !errors.Is(err, fs.ErrNotExist) {
+		return err
 	}
-	return err
+	// With a mistyped mount point, the backups would go to this host's system disk.
+	if _, err := os.Stat(filepath.Dir(l.URL)); err != nil {
+		return admin.Errorf(admin.Invalid, "check the path, and that its file system is mounted: %w", err)
+	}
+	return nil
 }
 
 func removeRepository(ctx context.Context, t *task) error {
