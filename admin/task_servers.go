@@ -76,7 +76,8 @@ func (s serverTasks) releases(ctx context.Context) ([]views.Task, error) {
 func releaseTask(reply *metapb.StatusReply, s *metapb.Server) views.Task {
 	t := views.Task{ID: ReleaseTaskID(s.GetId()), Kind: views.TaskRelease, Title: fmt.Sprint("release chunk server ", s.GetId()), Host: s.GetMachine()}
 	if s.GetState() == metapb.Server_DROPPED {
-		return finishedTask(t, views.TaskSucceeded, fmt.Sprintf("dropped chunk server %d; its directory can be deleted", s.GetId()))
+		return finishedTask(t, views.TaskSucceeded,
+			fmt.Sprintf(`dropped chunk server %[1]d; to free its disk, run "pstorage disk remove %[1]d" on its host`, s.GetId()))
 	}
 	progress, _ := releaseProgress(reply, []uint32{s.GetId()}) // it fails only for a canceled release
 	t.State, t.Left, t.Output = views.TaskRunning, s.GetMembers(), progress.String()

@@ -30,7 +30,8 @@ var lunActions = []*Action{
 				Hint: "Space-separated IQNs. On Linux, see /etc/iscsi/initiatorname.iscsi."},
 			{Name: "name", Label: "Name of the new target", When: "target=", Unlisted: true},
 			{Name: "address", Label: "Address of the new target", When: "target=", Unlisted: true, Optional: true,
-				Hint: "IP or IP:PORT, space-separated for multipath. Defaults to this host's address in each front network."},
+				Hint: "For failover, enter an unused IP address in the hosts' subnet. A host's own address, which is the default, cannot fail over. " +
+					"Separate several addresses for multipath with spaces."},
 			{Name: "account", Label: "CHAP account of the new target", When: "target=", Kind: Choice, None: "No CHAP", Unlisted: true, Optional: true,
 				Hint: "Without CHAP, a host is identified only by the name that it claims."},
 			{Name: "lun", Label: "LUN number", Flag: "-l", Kind: Number, Optional: true, More: true, Hint: "Defaults to the next free number."},

@@ -11,7 +11,8 @@ import (
 var serverActions = []*Action{
 	{ID: "release", run: releaseServer, Title: "Release chunk server {server}", Button: "Release",
 		Words: words("rm-cs --wait"), Next: "/hosts", Fields: []Field{server}, Destroys: true,
-		About: "The server's replicas are first moved to other servers, so redundancy is maintained. The server is then removed permanently."},
+		About: "The server's replicas are first moved to other servers, so redundancy is maintained. The server is then removed permanently. " +
+			"If no other server can take its replicas, add a disk first, or replace this one as the Disks page describes."},
 	{ID: "keep", run: cancelRelease, Title: "Cancel the release of chunk server {server}", Button: "Cancel release",
 		Words: words("rm-cs --cancel"), Next: "/hosts", Fields: []Field{server},
 		About: "The server stays in the cluster. Replicas that have already been moved are not moved back."},

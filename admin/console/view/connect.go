@@ -57,12 +57,19 @@ func qemu(w Way) []Instruction {
 	default:
 		address = "iscsi://" + w.Addresses[0] + "/" + w.Name + "/" + w.lun()
 	}
+	var login []string
+	if w.NBD == nil && len(w.Allowed) > 0 { // QEMU's default name is not admitted
+		login = append(login, "initiator-name="+qemuOption(w.Allowed[0]))
+	}
 	if w.Account != "" {
-		more = " -object secret,id=chap,data=" + password + " -iscsi " + action.Shell("user="+qemuOption(w.Account)+",password-secret=chap")
+		more, login = " -object secret,id=chap,data="+password, append(login, "user="+qemuOption(w.Account), "password-secret=chap")
+	}
+	if login != nil {
+		more += " -iscsi " + action.Shell(strings.Join(login, ","))
 	}
 	steps := []Instruction{{"Start a guest with the volume as its disk. To install an operating system, add -cdrom and the installer image.",
 		"qemu-system-x86_64 -accel kvm -accel tcg -m 2G -drive " + action.Shell("file="+qemuOption(address)+",format=raw,if=virtio,discard=unmap") + more}}
-	if w.Account == "" {
+	if login == nil {
 		steps = append(steps, Instruction{"To copy a disk image to the volume first, run this command. It overwrites the volume's data.",
 			"qemu-img convert -n -O raw disk.qcow2 " + action.Shell(address)})
 	}

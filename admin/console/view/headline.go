@@ -36,7 +36,9 @@ func NewHeadline(s *views.Status) Headline {
 // SpaceWarning returns the tone of the available space, and a caveat if the figure assumes fewer
 // replicas than configured. Both are empty if the space is fine.
 func SpaceWarning(s *views.Status) (tone, caveat string) {
-	if r := s.Replication; r != nil && r.Max > 0 && r.Max < r.Norm {
+	if r := s.Replication; r != nil && r.Max > 0 && r.Max < r.Limit {
+		tone, caveat = "warn", fmt.Sprintf("New data cannot be written, because only %d of at least %d replicas can be placed.", r.Max, r.Limit)
+	} else if r != nil && r.Max > 0 && r.Max < r.Norm {
 		tone, caveat = "warn", fmt.Sprintf("New data gets only %d of %d replicas.", r.Max, r.Norm)
 	}
 	if has(s, catalog.SpaceRunningOut) || has(s, catalog.RebuildNoSpace) {

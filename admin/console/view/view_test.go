@@ -235,6 +235,15 @@ func TestSpaceIsNotFineWhileNewDataGetsFewerReplicas(t *testing.T) {
 		tone, caveat := SpaceWarning(&views.Status{Replication: &views.Replication{Norm: 3, Max: possible}})
 		expect(t, tone+caveat, want)
 	}
+	_, caveat := SpaceWarning(&views.Status{Replication: &views.Replication{Norm: 3, Limit: 2, Max: 1}})
+	expect(t, caveat, "New data cannot be written, because only 1 of at least 2 replicas can be placed.")
+}
+
+func TestQEMULogsInAsAnAdmittedInitiator(t *testing.T) {
+	steps := qemu(Way{Addresses: []string{"h:3260"}, Name: "iqn.t", Allowed: []string{"iqn.a"}})
+	if len(steps) != 1 || !strings.HasSuffix(steps[0].Commands, "-iscsi initiator-name=iqn.a") {
+		t.Errorf("the instructions are %v", steps)
+	}
 }
 
 func TestTheOutlookPrefersSustainedGrowth(t *testing.T) {
