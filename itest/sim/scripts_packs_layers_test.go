@@ -36,6 +36,10 @@ func powerCutAfterComparison(st *stage) {
 	s.bypass.Store(new(true))
 	c := s.prepared(s.v, 0)
 	a := s.open(s.v, nil)
+	for range 8 { // until the checkpoint of the replica's entry, which syncs its file, has passed
+		a.does(a.writes(0, few...))
+		time.Sleep(5 * time.Second)
+	}
 	a.does(a.writes(0, few...))
 	a.dies(true)
 	s.encode("3+2")
