@@ -25,7 +25,7 @@ type ownForm struct {
 // Chosen reports whether a field has a value.
 func (f ownForm) Chosen(field, value string) bool { return slices.Contains(f.Values[field], value) }
 
-var ownForms = map[string]func(*page, ownForm){"add-host": showAddHost, "add-disk": showAddDisk, "set-parameter": showSetting}
+var ownForms = map[string]func(*page, ownForm){"add-host": showAddHost, "add-cs": showAddDisk, "set-parameter": showSetting}
 
 func showAddHost(p *page, f ownForm) {
 	if f.Problem == "" && p.Picture.Status != nil && !p.site().Closed {

@@ -30,8 +30,8 @@ func TestFormsBecomeTheLinesThatPeopleType(t *testing.T) {
 		"schedule?volume=db":                   "pstorage -c pcs1 snapshot schedule db none",
 		"export?snapshot=logs/web@a&output=/x": "pstorage -c pcs1 export logs/web@a > logs-web-a.export",
 		"set-password?account=a&password=s":    "pstorage -c pcs1 console account-set a",
-		"add-disk?device=/dev/sdb&device=/dev/sdc&other=+/dev/sdd+/d&tier=1": "pstorage -c pcs1 disk add /dev/sdb /dev/sdc /dev/sdd /d --tier 1",
-		"add-disk?host=h1&erase=on":              "pstorage -c pcs1 disk add DEVICE --erase",
+		"add-cs?device=/dev/sdb&device=/dev/sdc&other=+/dev/sdd+/d&tier=1": "pstorage -c pcs1 disk add /dev/sdb /dev/sdc /dev/sdd /d --tier 1",
+		"add-cs?host=h1&erase=on":                "pstorage -c pcs1 disk add DEVICE --erase",
 		"add-host?role=storage&devices=/dev/sdb": "pstorage -c pcs1 make-token --host",
 		"drop?server=1027":                       "pstorage -c pcs1 disk remove 1027",
 	} {

@@ -27,7 +27,8 @@ var addHostAction = &Action{ID: "add-host", run: addHost, Title: "Create a token
 		"Anyone who has the token can add hosts with full access to the cluster until it expires.",
 	Fields: []Field{{Name: "role", Label: "Role", Unlisted: true}, {Name: "devices", Optional: true, Unlisted: true}}}
 
-var addDiskAction = &Action{ID: "add-disk", Title: "Add a disk", Next: "/disks", Script: addDisk,
+// addDiskAction has the ID by which earlier versions link to it.
+var addDiskAction = &Action{ID: "add-cs", Title: "Add a disk", Next: "/disks", Script: addDisk,
 	About: "The command formats each disk and starts its chunk server, and the cluster then rebalances its data. " +
 		"It shows its plan first, and refuses a disk that is in use."}
 

@@ -38,7 +38,7 @@ func auditPages(t *testing.T, s *site, b *browser.Browser, base string) {
 	b.Open(base + "/volumes")
 	b.SeeIn(".pager", "1 to 50")
 	for _, address := range slices.Concat(pages, []string{"/target?name=t", "/accounts", "/tokens", "/repository",
-		"/do/add-host", "/do/add-disk", "/do/set-parameter?parameter=ha.mode", "/tasks", "/do/create", "/do/delete-volumes?volumes=demo", "/none"}) {
+		"/do/add-host", "/do/add-cs", "/do/set-parameter?parameter=ha.mode", "/tasks", "/do/create", "/do/delete-volumes?volumes=demo", "/none"}) {
 		b.Open(base + address)
 		audit(address)
 	}
