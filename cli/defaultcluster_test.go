@@ -36,23 +36,3 @@ func TestAHostOfOneClusterNeedsNoName(t *testing.T) {
 	check("list-services -c pcs2", cmdutil.ExitOK, "/second")
 	check("host-id", cmdutil.ExitOK, "")
 }
-
-func TestCommandsThatReadThisHostNeedNoNameUnderUp(t *testing.T) {
-	s := clitest.NewSession(t)
-	check := func(line string, code int, want string) {
-		t.Helper()
-		if r := s.Run("", strings.Fields(line)...); r.Code != code || !strings.Contains(r.Out+r.Err, want) {
-			t.Errorf("%s: %+v, want exit %d and %q", line, r, code, want)
-		}
-	}
-	s.There = "127.0.0.1:2511"
-	check("list-services", cmdutil.ExitUsage, "no cluster specified") // another cluster answers there
-	s.Meta.Name = "local"
-	check("list-services", cmdutil.ExitOK, `run "pstorage stat"`)
-	check("disk-key status", cmdutil.ExitOK, "Source:      none")
-	check("disk-key create --export "+filepath.Join(s.Root, "key"), cmdutil.ExitUsage, "no cluster specified")
-
-	s.Put("etc/pstorage/clusters/pcs1/services.list", "cs 1025 /first\n")
-	check("disk-key status", cmdutil.ExitOK, "using the cluster at 127.0.0.1:2510, not pcs1")
-	check("list-services -c pcs1", cmdutil.ExitOK, "/first")
-}

@@ -2,7 +2,6 @@ package clitest
 
 import (
 	"bytes"
-	"cmp"
 	"context"
 	"flag"
 	"fmt"
@@ -75,7 +74,6 @@ var update = flag.Bool("update", false, "rewrite the golden files")
 // FakeMeta is a namespace in memory.
 type FakeMeta struct {
 	Conditions []*metapb.Condition
-	Name       string // of the cluster; empty: pcs1
 	metapb.MetaClient
 	Files map[string]*metapb.FileInfo
 	Err   error
@@ -218,7 +216,7 @@ func (f *FakeMeta) List(_ context.Context, r *metapb.ListRequest, _ ...grpc.Call
 }
 
 func (f *FakeMeta) Status(context.Context, *metapb.StatusRequest, ...grpc.CallOption) (*metapb.StatusReply, error) {
-	out := &metapb.StatusReply{Cluster: cmp.Or(f.Name, "pcs1"), Files: uint64(len(f.Files)), Mds: f.Mds, Conditions: f.Conditions}
+	out := &metapb.StatusReply{Cluster: "pcs1", Files: uint64(len(f.Files)), Mds: f.Mds, Conditions: f.Conditions}
 	if len(f.Conditions) > 0 {
 		out.Health = f.Conditions[0].Severity
 	}

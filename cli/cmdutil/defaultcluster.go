@@ -58,18 +58,6 @@ func (env *Env) SelectCluster(ctx context.Context) {
 	}
 }
 
-// NeedClusterOrUp is NeedCluster for commands that change nothing. If no cluster is selected and
-// `pstorage up` is running, it selects that cluster.
-func (env *Env) NeedClusterOrUp(ctx context.Context) error {
-	if env.Cluster == "" && len(env.Servers) == 0 && env.localServerAnswers(ctx) {
-		// One of this host's own clusters may listen there too.
-		if s, err := env.Admin().Status(ctx, 0); err == nil && s.Cluster == discovery.LocalCluster {
-			env.Cluster, env.implied = s.Cluster, true
-		}
-	}
-	return env.NeedCluster()
-}
-
 // Clusters returns the names of the clusters for which this host has configuration.
 func (env *Env) Clusters() (names []string) {
 	entries, _ := os.ReadDir(discovery.Paths(env.Root(), "").Etc) // a new host has no such directory

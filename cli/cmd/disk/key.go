@@ -48,7 +48,7 @@ are encrypted on every host that has the key.`,
 func (o *keyOptions) bind(env *cmdutil.Env, cmd *cobra.Command, run func(context.Context, *cmdutil.Env, diskkey.Store, []string) error) *cobra.Command {
 	o.passphrase.add(cmd)
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
-		if err := o.needCluster(cmd.Context(), env); err != nil {
+		if err := env.NeedCluster(); err != nil {
 			return err
 		}
 		if err := discovery.CheckName(env.Cluster); err != nil {
@@ -78,14 +78,6 @@ func (o *keyOptions) bind(env *cmdutil.Env, cmd *cobra.Command, run func(context
 		return provision.Explain(err)
 	}
 	return cmd
-}
-
-// needCluster lets only the commands that change nothing default to the cluster of `pstorage up`.
-func (o *keyOptions) needCluster(ctx context.Context, env *cmdutil.Env) error {
-	if o.changes {
-		return env.NeedCluster()
-	}
-	return env.NeedClusterOrUp(ctx)
 }
 
 func (o *keyOptions) protectFlag(cmd *cobra.Command) {

@@ -17,7 +17,6 @@ import (
 	"pstorage/cli/host"
 	"pstorage/cli/print"
 	"pstorage/internal/lockfile"
-	"pstorage/meta/discovery"
 )
 
 type listServicesOptions struct {
@@ -52,15 +51,12 @@ func (o *listServicesOptions) run(ctx context.Context, env *cmdutil.Env, _ []str
 	if o.onlyMDS {
 		return listMetadataServers(ctx, env)
 	}
-	if err := env.NeedClusterOrUp(ctx); err != nil {
+	if err := env.NeedCluster(); err != nil {
 		return err
 	}
 	all, err := host.ReadServices(env.Layout())
 	if err != nil {
 		return err
-	}
-	if len(all) == 0 && env.Cluster == discovery.LocalCluster {
-		fmt.Fprintln(env.Err, `the servers of "pstorage up" are not services; run "pstorage stat" to list them`)
 	}
 	shown := make([]host.Service, 0, len(all))
 	for _, s := range all {
