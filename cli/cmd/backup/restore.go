@@ -152,7 +152,9 @@ func (o *restoreOptions) restoreAll(ctx context.Context, env *cmdutil.Env, r *ad
 		return err
 	}
 	if env.Warn(plan.Warnings); o.dryRun {
-		defer fmt.Fprintln(env.Err, "nothing was restored; repeat the command without --dry-run to restore these backups")
+		if !env.JSON {
+			defer fmt.Fprintln(env.Err, "nothing was restored; repeat the command without --dry-run to restore these backups")
+		}
 		return cmdutil.Show(env, plan.Backups(), nil, print.BackupTable)
 	}
 	results, err := env.Admin().RestoreAll(ctx, plan, admin.RestoreAllOptions{Attributes: o.attributes, VolumesOnly: o.volumesOnly, Into: o.into,
