@@ -46,7 +46,9 @@ func TestAFailedDiskIsTheCauseForChunksThatWereNeverOnIt(t *testing.T) {
 		c.Client('b', 1).Open("/new").Allocate(1)
 		time.Sleep(time.Minute)
 		conditions := c.status(t).Conditions
-		i := slices.IndexFunc(conditions, func(c *metapb.Condition) bool { return c.Code == "chunks-degraded" && slices.Contains(c.Objects, "new") })
+		i := slices.IndexFunc(conditions, func(c *metapb.Condition) bool {
+			return c.Code == "chunks-degraded" && slices.Contains(c.Objects, "new")
+		})
 		if i < 0 || conditions[i].Cause == 0 || !strings.Contains(conditions[conditions[i].Cause-1].Summary, "/disk: broken") {
 			t.Errorf("the missing replicas are not blamed on the disk: %v", conditions)
 		}
