@@ -64,6 +64,7 @@ func (tx *txn) recalledResult(r *fsmpb.RequestResult) any {
 	result := tx.decodeResult(r)
 	if f, _ := result.(*File); f != nil {
 		f.UUID, f.Serial, f.DataGeneration = tx.uuidOf(f.ID, f.Node), explicitSerial(tx, f.ID, f.Node), tx.dataGeneration(f.Node)
+		f.EarlierChunks = earlierChunks(tx, f.ID)
 	}
 	return result
 }
@@ -201,7 +202,6 @@ func (tx *txn) decodeFile(r *fsmpb.FileResult) *File {
 	}
 	effective := resolve(r.Policy)
 	f := &File{ID: r.Id, Path: r.Path, Node: r.Node, Counts: counts, Snapshots: int(r.Snapshots), Policy: effective.Policy, Serving: effective.Serving}
-	f.EarlierChunks = earlierChunks(tx, r.Id)
 	if r.Parent != nil {
 		f.Parent = &ParentSnapshot{r.Parent, r.ParentPath}
 	}
