@@ -112,12 +112,12 @@ func TestConnectionsBeyondTheLimitAreRefused(t *testing.T) {
 func TestAnIdleConnectionTakesLittleMemory(t *testing.T) {
 	const count, limit = 200, 64 << 10 // for both sides; 41 KiB on Linux, amd64
 	f := newFixtureOn(t, "unix", nil)
-	used := func() uint64 {
+	used := func() int64 { // signed: buffers of earlier tests may be freed between two calls
 		runtime.GC()
 		runtime.GC()
 		var m runtime.MemStats
 		runtime.ReadMemStats(&m)
-		return m.HeapInuse + m.StackInuse
+		return int64(m.HeapInuse + m.StackInuse)
 	}
 	before := used()
 	for i := range count {
