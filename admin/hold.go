@@ -3,6 +3,7 @@ package admin
 import (
 	"context"
 	"errors"
+	"sync/atomic"
 	"time"
 
 	"google.golang.org/grpc/codes"
@@ -18,6 +19,9 @@ const (
 	holdTries = 4
 	// holdTimeout limits the opening of one volume, as another client may have opened it by now.
 	holdTimeout = 10 * time.Second
+	// holdGrace is how long an operation keeps a volume that another client needs. It must be well
+	// below the 12 s that a front end tries to open it.
+	holdGrace = 4 * time.Second
 )
 
 // errContended means that other clients won each race for an idle volume.
@@ -25,11 +29,12 @@ var errContended = errors.New("other clients keep opening and closing the volume
 
 // holder opens idle volumes for requests that need a client to have them open. That also makes sure
 // that no earlier client can still write to them, and leaves nothing for the next one to reconcile.
+// If its chunks are unavailable, it gives way to a guest, whose requests can wait for them.
 type holder struct {
 	c       *Client
 	clients []*blockstore.Client
-	opened  map[string]bool // by path
-	wanted  func()          // called when another client needs one of the volumes; may be nil
+	opened  map[string]*atomic.Bool // by path; set once the volume is given up to another client
+	wanted  func()                  // called when another client needs one of the volumes; may be nil
 }
 
 // do repeats a request that fails because volumes are idle, after it has opened them. The
@@ -59,21 +64,37 @@ func (h *holder) open(ctx context.Context, paths []string) error {
 	}
 	h.clients = append(h.clients, client)
 	if h.opened == nil {
-		h.opened = map[string]bool{}
+		h.opened = map[string]*atomic.Bool{}
 	}
 	for _, path := range paths {
+		if gaveWay := h.opened[path]; gaveWay != nil && gaveWay.Load() {
+			return errContended
+		}
 		opening, cancel := context.WithTimeout(ctx, holdTimeout)
 		volume, err := client.Open(opening, path, blockstore.OpenOptions{ReadOnly: true})
 		cancel()
 		if err != nil {
 			return err
 		}
-		h.opened[path] = true
+		h.opened[path] = giveWayWhenWanted(volume)
 		if h.wanted != nil {
 			volume.OnWanted(h.wanted)
 		}
 	}
 	return nil
+}
+
+// giveWayWhenWanted gives a volume up if it is still open holdGrace after another client has asked
+// for it. The result is set then.
+func giveWayWhenWanted(volume *blockstore.Volume) *atomic.Bool {
+	gaveWay := new(atomic.Bool)
+	volume.OnWanted(func() {
+		time.AfterFunc(holdGrace, func() {
+			gaveWay.Store(true)
+			_ = volume.Abandon() // the next holder reconciles it
+		})
+	})
+	return gaveWay
 }
 
 // release closes the volumes that were opened.

@@ -32,17 +32,24 @@ func (v *Volume) CloseUnchanged() error {
 	return v.Close()
 }
 
+// Abandon is Close that waits for neither requests nor flushes, and ends the waits of a Close in
+// progress. Unflushed writes are then as safe as after a crash of this client.
+func (v *Volume) Abandon() error {
+	v.hurry()
+	return v.Close()
+}
+
 func (v *Volume) close() error {
 	v.closed.Store(true)
 	retry.Wake(v.throttle.wake)
 	v.spaceWaits.retryNow()
-	ctx, cancel := context.WithTimeout(context.Background(), closeTimeout)
+	ctx, cancel := context.WithTimeout(v.patience, closeTimeout)
 	clean := v.drain(ctx)
 	cancel()
 	v.awaitDrops()
 	var err error
 	if clean {
-		ctx, cancel = context.WithTimeout(context.Background(), slowDeadline) // disks may have much left to write
+		ctx, cancel = context.WithTimeout(v.patience, slowDeadline) // disks may have much left to write
 		defer cancel()
 		err = v.flusher.flushVerified(ctx) // a loss stays on record, for a user that resumes with the next holder
 		clean = exceptLoss(err) == nil && v.cleanAll(ctx)

@@ -110,6 +110,7 @@ func (c *Client) newVolume(rep *metapb.OpenReply, opt OpenOptions) (*Volume, err
 	v.losses.file.Store(info.Losses)
 	v.sharing.info.Store(info)
 	v.ctx, v.cancel = context.WithCancel(context.Background())
+	v.patience, v.hurry = context.WithCancel(v.ctx)
 	v.filler.ctx, v.filler.cancel = context.WithCancel(v.ctx)
 	return v, nil
 }

@@ -87,6 +87,8 @@ type Volume struct {
 	closing    chanmutex.Mutex // held by Close: a second call waits for the first
 	ended      bool
 	closeErr   error
+	patience   context.Context // of Close; ended by Abandon
+	hurry      context.CancelFunc
 	ctx        context.Context
 	cancel     context.CancelFunc
 	wg         sync.WaitGroup

@@ -3,12 +3,15 @@ package sim
 import (
 	"context"
 	"slices"
+	"sync"
 	"testing"
 	"time"
 
+	"pstorage/admin"
 	"pstorage/blockstore/block"
 	"pstorage/itest/harness/chunkdamage"
 	"pstorage/meta/fsm"
+	"pstorage/meta/leader"
 	"pstorage/meta/metapb"
 )
 
@@ -189,6 +192,56 @@ func TestOnlyCachedWritesMakeAVolumeOfInitiatorsWaitForADeadDisk(t *testing.T) {
 						s.wrong("a loss is reported: %v", reported)
 					}
 				})
+				s.configure(settings)
+			}))
+		})
+	}
+}
+
+func (s packStage) epochOf(volume *volume) (epoch uint64) {
+	s.view(func(v *fsm.View) {
+		f, err := v.File(volume.file)
+		s.need(err)
+		epoch = f.Node.Epoch
+	})
+	return epoch
+}
+
+// Snapshots of mirrors and schedules are due after a power cut, when the guests start too.
+func TestASnapshotThatWaitsForADeadDiskGivesWayToAGuest(t *testing.T) {
+	const frontEndTimeout = 12 * time.Second
+	for name, guestDelay := range map[string]time.Duration{"while it pauses": time.Second / 2, "while it closes": 8 * time.Second} {
+		t.Run(name, func(t *testing.T) {
+			playWithoutFindings(t, 1, withPacks(func(s packStage) {
+				s.configure(map[string]string{"mds.wd.offline_tout": "90s"})
+				a := s.open(s.v, nil)
+				a.does(a.writes(0, few...))
+				absent := s.cutWithout(a, 1, true)
+				time.Sleep(leader.LeaseTime)
+				crashed, operator := s.epochOf(s.v), s.clientOn("operator")
+				var snapshot sync.WaitGroup
+				snapshot.Go(func() {
+					defer operator.Close()
+					if _, err := operator.TakeSnapshots(context.Background(), []string{s.v.path[1:]}, admin.SnapshotOptions{}); err == nil {
+						s.wrong("a snapshot was taken of an offline chunk")
+					}
+				})
+				time.Sleep(guestDelay)
+				if s.epochOf(s.v) != crashed+1 {
+					s.wrong("the snapshot has not opened the volume")
+				}
+				start := time.Now()
+				b := s.open(s.v, nil)
+				if took := time.Since(start); took >= frontEndTimeout {
+					s.wrong("the guest has waited %v to open the volume", took)
+				}
+				if opens := s.epochOf(s.v) - crashed; opens != 2 {
+					s.wrong("the volume was opened %d times; want once for the snapshot and once for the guest", opens)
+				}
+				snapshot.Wait()
+				s.need(absent[0].back())
+				b.does(b.reads(0, few...))
+				b.closes()
 				s.configure(settings)
 			}))
 		})

@@ -50,8 +50,9 @@ func (l *Leader) Open(ctx context.Context, in *metapb.OpenRequest) (*metapb.Open
 		if err == nil && !in.ReadOnly { // a snapshot moves a small file to chunks, and its writer continues there
 			err = l.opens.checkWriter(f, in.Client, errHeld)
 		}
-		if err == nil && f.Node.Flattening && !bytes.Equal(f.Node.Holder.GetId(), in.Client.Id) {
-			l.nudge(f) // the holder may be a task, which gives way
+		newWriter := !in.ReadOnly && in.Since == nil
+		if err == nil && (newWriter || f.Node.Flattening) && !bytes.Equal(f.Node.Holder.GetId(), in.Client.Id) {
+			l.nudge(f) // the holder may be a command or a task, which gives way
 		}
 		return err
 	})

@@ -78,7 +78,7 @@ func (l *Leader) route(in *metapb.OpenRequest, refusal error) error {
 	}
 	l.sharing.noteForwarder(f.ID, in.Client)
 	route := &metapb.Route{File: info(f), Address: l.sharing.reportOf(f).address, Protection: l.Protection(), Renewable: true}
-	if in.Since == nil || route.Address == "" { // a nudge makes the holder renew all its leases
+	if in.Since != nil && route.Address == "" { // Open has nudged for a new client. A nudge makes the holder renew all its leases
 		l.nudge(f)
 	}
 	return detailed(codes.FailedPrecondition, refusal, route)
