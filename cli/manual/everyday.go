@@ -33,7 +33,7 @@ func ShortenHelp(root *cobra.Command, everyday []Selection) {
 			}
 			text.add(s.Title, commandList(commands))
 		}
-		text.add("Flags", root.LocalFlags().FlagUsagesWrapped(Width))
+		text.add("Flags", flagList(root.LocalFlags()))
 		fmt.Fprintf(c.OutOrStdout(), "%s\n\n%s\n\n%s\nRun '%s help --all' to list all commands and help topics.\n",
 			wrap(root.Long), text, moreHelp(root), root.Name())
 	})

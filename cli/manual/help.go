@@ -8,6 +8,7 @@ import (
 	"strings"
 
 	"github.com/spf13/cobra"
+	"github.com/spf13/pflag"
 )
 
 // position is the annotation that orders the commands of a group, which cobra would sort by name.
@@ -103,13 +104,28 @@ func usage(c *cobra.Command) string {
 		text.add(g.title, commandList(g.commands))
 	}
 	text.add("Examples", wrapExamples(c.Example))
-	text.add("Flags", c.LocalFlags().FlagUsagesWrapped(Width))
-	text.add("Global flags", c.InheritedFlags().FlagUsagesWrapped(Width))
+	text.add("Flags", flagList(c.LocalFlags()))
+	text.add("Global flags", flagList(c.InheritedFlags()))
 	if c.HasAvailableSubCommands() {
 		text = append(text, moreHelp(c))
 	}
 	return text.String()
 }
+
+func flagList(flags *pflag.FlagSet) string {
+	shown := pflag.FlagSet{SortFlags: flags.SortFlags}
+	flags.VisitAll(func(f *pflag.Flag) {
+		flag := *f
+		if f.Value.Type() == "bool" {
+			flag.Value = bareSwitch{f.Value}
+		}
+		shown.AddFlag(&flag)
+	})
+	return shown.FlagUsagesWrapped(Width)
+}
+
+// bareSwitch hides the IsBoolFlag method, for which pflag would append "[=true|false]" to the name.
+type bareSwitch struct{ pflag.Value }
 
 func commandList(commands []*cobra.Command) string {
 	var list strings.Builder

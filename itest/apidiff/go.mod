@@ -1,6 +1,6 @@
 module pstorage/itest/apidiff
 
-go 1.26.8
+go 1.27.0
 
 tool golang.org/x/exp/cmd/apidiff
 

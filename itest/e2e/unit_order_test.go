@@ -120,8 +120,8 @@ LABEL=d /after ext4 nofail,x-systemd.requires=open-iscsi.service
 `
 	const services = "mds 1 /local/mds\ncs 1025 /local/cs\ncs 1026 /san/cs\ncs 1027 /nfs/cs\ncs 1028 /unit/cs\ncs 1029 /after/cs\ncs 1030 /lun/cs\n"
 	files := map[string]string{
-		"etc/fstab":                                fstab,
-		"etc/pstorage/daemons.env":                 "CLUSTER=pcs1\n",
+		"etc/fstab":                fstab,
+		"etc/pstorage/daemons.env": "CLUSTER=pcs1\n",
 		"etc/pstorage/clusters/pcs1/services.list": services,
 		"etc/systemd/system/unit.mount":            "[Mount]\nWhat=LABEL=e\nWhere=/unit\nOptions=noatime,_netdev\n",
 		"generated/host.target":                    "[Unit]\nWants=local-fs.target remote-fs.target " + enabled + "\n",

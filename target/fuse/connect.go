@@ -78,7 +78,7 @@ func greet(kernel int, system fuse.RawFileSystem, logger *slog.Logger) (*fuse.Se
 	offered := (*fuse.InitIn)(unsafe.Pointer(unsafe.SliceData(asked))).Flags64()
 	server, err := fuse.NewServer(system, "/dev/fd/"+strconv.Itoa(pair[0]), &fuse.MountOptions{
 		Name: "pstorage", MaxWrite: transfer, MaxBackground: background, DisableSplice: true,
-		Logger: log.New(logWriter{logger}, "", 0),
+		Logger: log.New(logWriter{logger}, "", 0), PanicHandler: crash,
 	})
 	if err != nil {
 		return nil, errors.Join(err, unix.Close(pair[0]))
@@ -122,6 +122,10 @@ func ask(answer []byte, features uint64) {
 	out.Flags |= uint32(features)
 	out.Flags2 |= uint32(features >> 32)
 }
+
+// crash ends the process after a panic in a request. go-fuse would continue, with the locks that
+// the request held and its changes half done.
+func crash(cause any) fuse.Status { panic(cause) }
 
 // logWriter passes go-fuse's lines on to a logger.
 type logWriter struct{ *slog.Logger }
