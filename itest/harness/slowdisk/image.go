@@ -31,9 +31,9 @@ const (
 	maxQueued   = 1024
 )
 
-// image is a FUSE file system that consists of one file. It speaks the protocol itself, because the
-// server of go-fuse does not negotiate asynchronous direct I/O. Without that, the loop device sends
-// one request at a time, and a read waits for every write before it.
+// image is a FUSE file system that consists of one file. It negotiates asynchronous direct I/O.
+// Without that, the loop device sends one request at a time, and a read waits for every write
+// before it.
 type image struct {
 	drive *drive
 	ended chan error // receives a value when the kernel has released the file
