@@ -55,7 +55,7 @@ func (c restoreCluster) ParentOf(ctx context.Context, volume string) (*metapb.Fi
 }
 
 func (c restoreCluster) RestoredBelow(ctx context.Context, directory string, limit int) ([]views.Volume, error) {
-	return c.ListVolumes(ctx, directory, ListOptions{Filter: Filter{Labels: []string{views.RestoredLabel}, Limit: limit}, Recursive: true, Brief: true})
+	return c.ListVolumes(ctx, directory, ListOptions{Labels: []string{views.RestoredLabel}, Limit: limit, Recursive: true, Brief: true})
 }
 
 func (c restoreCluster) HasVolumes(ctx context.Context, directory string) (bool, error) {

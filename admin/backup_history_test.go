@@ -18,7 +18,6 @@ import (
 	"pstorage/itest/harness/effort"
 	"pstorage/ploop"
 	"pstorage/ploop/descriptor"
-	"pstorage/ploop/image"
 	"pstorage/ploop/imagetest"
 )
 
@@ -156,7 +155,7 @@ func TestEachRestoreEqualsAStateThatExisted(t *testing.T) {
 			for _, directory := range []string{"site", "site/files", "site/ct", "vms"} {
 				m.mkdir(directory)
 			}
-			format := ploop.Format{Geometry: image.Geometry{Version: 2, Size: historyDiskSize, Cluster: 64 << 10}}
+			format := ploop.Format{Version: 2, Size: historyDiskSize, Cluster: 64 << 10}
 			check(ploop.Create(ok(m.disks.Folder(t.Context(), "/site/ct")), descriptor.Name, "root.hds", format, nil))
 			steps := []func(){h.changeFile, h.changeFile, h.changeFile, h.changeEntry, h.changeDisk, h.changeVolume, h.changeVolume, h.backUpFiles, h.expire}
 			for range 20 + effort.Seeds(t, 50) {

@@ -9,7 +9,7 @@ import (
 
 func TestUnusableBackupMetadataHasAnErrorCode(t *testing.T) {
 	for text, want := range map[string]Code{`{"version":4,"labels":[]}`: Refused, `{}`: Damaged, `[]`: Damaged} {
-		b := &repo.Backup{Description: repo.Description{Volume: "db", Metadata: []byte(text)}}
+		b := &repo.Backup{Volume: "db", Metadata: []byte(text)}
 		if _, err := backupops.MetadataOf(b); CodeOf(backupError(err)) != want {
 			t.Errorf("%s: got %v, want %s", text, err, want)
 		}

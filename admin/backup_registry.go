@@ -113,10 +113,10 @@ func (c *Client) Registration(ctx context.Context, name string) (*Registration, 
 
 func newRegistration(access *metapb.BackupAccess) *Registration {
 	r, secrets := access.GetRepository(), access.GetSecrets()
-	return &Registration{AppendOnly: r.GetAppendOnly(), NoObjectLock: r.GetNoObjectLock(), revision: r.GetRevision(), RepositoryOptions: RepositoryOptions{
+	return &Registration{AppendOnly: r.GetAppendOnly(), NoObjectLock: r.GetNoObjectLock(), revision: r.GetRevision(),
 		Name: r.GetName(), ID: r.GetId(), Password: secrets.GetPassword(),
 		Location: objects.Location{URL: r.GetLocation(), Endpoint: r.GetEndpoint(), Region: r.GetRegion(), CA: r.GetCa(), Addressing: r.GetAddressing(),
-			AccessKey: secrets.GetAccessKey(), SecretKey: secrets.GetSecretKey(), SessionToken: secrets.GetSessionToken()}},
+			AccessKey: secrets.GetAccessKey(), SecretKey: secrets.GetSecretKey(), SessionToken: secrets.GetSessionToken()},
 		SessionExpires: secrets.GetSessionExpiresUnix()}
 }
 

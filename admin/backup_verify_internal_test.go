@@ -11,7 +11,7 @@ import (
 
 func TestVerdictsOnRecordedBackups(t *testing.T) {
 	id := func(n byte) string { return repo.ID{n}.String() }
-	newer := &repo.Backup{ID: repo.ID{9}, Description: repo.Description{Volume: "expired", Created: time.Unix(2, 0)}}
+	newer := &repo.Backup{ID: repo.ID{9}, Volume: "expired", Created: time.Unix(2, 0)}
 	c := newBackupCensus(repo.CheckResult{Intact: []*repo.Backup{{ID: repo.ID{1}}, {ID: repo.ID{3}}, newer}, Damaged: []*repo.Backup{{ID: repo.ID{4}}}},
 		[]repo.ID{{5}, {6}})
 	recorded := []*metapb.RecordedBackup{

@@ -10,7 +10,6 @@ import (
 	"pstorage/itest/harness/effort"
 	"pstorage/ploop"
 	"pstorage/ploop/descriptor"
-	"pstorage/ploop/image"
 )
 
 func TestALUNFromTheTrashIsNotGivenToANewGroupOfTheSameName(t *testing.T) {
@@ -50,7 +49,7 @@ func TestASecondLUNOfAMaskedDiskIsNotOpenByDefault(t *testing.T) {
 	cluster, m := startMounted(t)
 	c, ctx := cluster.Admin, t.Context()
 	m.mkdir("ct")
-	format := ploop.Format{Geometry: image.Geometry{Version: 2, Size: 1 << 20, Cluster: 64 << 10}}
+	format := ploop.Format{Version: 2, Size: 1 << 20, Cluster: 64 << 10}
 	check(ploop.Create(ok(m.disks.Folder(ctx, "/ct")), descriptor.Name, "root.hds", format, nil))
 	ok(c.CreateTarget(ctx, "t", admin.CreateTargetOptions{Portals: []string{"127.0.0.1:3261"}}))
 	ok(c.AddLUN(ctx, "t", 1, admin.AddLUNOptions{Disk: disk, Groups: []string{"none"}}))

@@ -154,7 +154,7 @@ func TestNothingIsSentThatAnOlderLeaderWouldIgnore(t *testing.T) {
 		errorOnly(c.TakeSnapshots(ctx, []string{"demo"}, admin.SnapshotOptions{Labels: labels})),
 		errorOnly(c.CreateClones(ctx, "demo@a", []string{"v"}, admin.CloneOptions{Size: 1 << 30})),
 		errorOnly(c.CreateClones(ctx, "demo", []string{"v"}, admin.CloneOptions{})),
-		errorOnly(c.ListVolumes(ctx, "", admin.ListOptions{Filter: admin.Filter{Labels: []string{"k"}}})),
+		errorOnly(c.ListVolumes(ctx, "", admin.ListOptions{Labels: []string{"k"}})),
 	} {
 		wantError(t, err, admin.Refused, "upgrade all metadata servers")
 	}

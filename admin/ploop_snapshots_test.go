@@ -10,7 +10,6 @@ import (
 	"pstorage/admin/attr"
 	"pstorage/ploop"
 	"pstorage/ploop/descriptor"
-	"pstorage/ploop/image"
 	"pstorage/ploop/imagetest"
 )
 
@@ -24,7 +23,7 @@ func TestAPloopDiskChangesUnderASnapshotOfItsDirectory(t *testing.T) {
 	disks := ok(c.OpenPloopDisks())
 	defer func() { check(disks.Close()) }()
 	directory := ok(disks.Folder(ctx, "/web"))
-	check(ploop.Create(directory, descriptor.Name, "root.hds", ploop.Format{Geometry: image.Geometry{Version: 2, Size: size, Cluster: 64 << 10}}, nil))
+	check(ploop.Create(directory, descriptor.Name, "root.hds", ploop.Format{Version: 2, Size: size, Cluster: 64 << 10}, nil))
 	change := func(do func(*ploop.Tree) error) {
 		tree := ok(ploop.Open(directory, descriptor.Name, ""))
 		defer tree.Close()

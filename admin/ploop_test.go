@@ -8,7 +8,6 @@ import (
 	"pstorage/internal/claim"
 	"pstorage/ploop"
 	"pstorage/ploop/descriptor"
-	"pstorage/ploop/image"
 )
 
 func TestARollbackOfADiskInvalidatesTheClaimsToItsCurrentState(t *testing.T) {
@@ -17,7 +16,7 @@ func TestARollbackOfADiskInvalidatesTheClaimsToItsCurrentState(t *testing.T) {
 	c, ctx := cluster.Admin, t.Context()
 	m.mkdir("ct")
 	directory := ok(m.disks.Folder(ctx, "/ct"))
-	format := ploop.Format{Geometry: image.Geometry{Version: 2, Size: 1 << 20, Cluster: 64 << 10}}
+	format := ploop.Format{Version: 2, Size: 1 << 20, Cluster: 64 << 10}
 	check(ploop.Create(directory, descriptor.Name, "root.hds", format, nil))
 	tree := ok(ploop.Open(directory, descriptor.Name, ""))
 	check(tree.Snapshot(monday))
@@ -53,7 +52,7 @@ func TestARollbackOfADisksFilesInvalidatesItsClaims(t *testing.T) {
 	cluster, m := startMounted(t)
 	c, ctx, meta := cluster.Admin, t.Context(), ok(cluster.Dial()).Meta
 	m.mkdir("ct")
-	format := ploop.Format{Geometry: image.Geometry{Version: 2, Size: 1 << 20, Cluster: 64 << 10}}
+	format := ploop.Format{Version: 2, Size: 1 << 20, Cluster: 64 << 10}
 	check(ploop.Create(ok(m.disks.Folder(ctx, "/ct")), descriptor.Name, "root.hds", format, nil))
 	ok(c.TakeSnapshots(ctx, []string{disk, "ct/root.hds"}, admin.SnapshotOptions{Name: "s"}))
 	for rollbacks, file := range []string{disk, "ct/root.hds"} {

@@ -37,8 +37,8 @@ func TestAVolumeIsCopiedWholeAndIncrementally(t *testing.T) {
 	}
 	writeBlock(t, c, "demo", 1<<20, 2)
 	var reached int64
-	o := admin.BackupOptions{Since: "a"}
-	o.Progress = func(position, _ int64) { reached = position }
+	o := admin.BackupOptions{Since: "a",
+		Progress: func(position, _ int64) { reached = position }}
 	r := ok(c.ExportToFile(ctx, "demo", file, o))
 	increment := ok(os.ReadFile(file))
 	if left := ok(c.ListSnapshots(ctx, "demo")); r.Length != int64(len(increment)) || reached <= 1<<20 || len(left) != 1 {
@@ -202,12 +202,12 @@ func TestSnapshotsOfKilledTransfersGoWithTheNextOne(t *testing.T) {
 		ok(c.TakeSnapshots(t.Context(), []string{"demo"}, o))
 	}
 	var during []string
-	o := admin.BackupOptions{}
-	o.Progress = func(int64, int64) {
-		for _, s := range ok(c.ListSnapshots(t.Context(), "demo")) {
-			during = append(during, s.Description)
-		}
-	}
+	o := admin.BackupOptions{
+		Progress: func(int64, int64) {
+			for _, s := range ok(c.ListSnapshots(t.Context(), "demo")) {
+				during = append(during, s.Description)
+			}
+		}}
 	writeBlock(t, c, "demo", 0, 1)
 	exportStream(t, c, "demo", o)
 	if own := fmt.Sprintf("taken by export, process %d of %s", os.Getpid(), host); len(during) < 5 || during[4] != own {

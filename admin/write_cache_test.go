@@ -7,7 +7,6 @@ import (
 	"pstorage/admin/attr"
 	"pstorage/ploop"
 	"pstorage/ploop/descriptor"
-	"pstorage/ploop/image"
 )
 
 func TestALUNThatShowsAPloopDiskRefusesWriteCache(t *testing.T) {
@@ -15,7 +14,7 @@ func TestALUNThatShowsAPloopDiskRefusesWriteCache(t *testing.T) {
 	cluster, m := startMounted(t)
 	c, ctx, cached := cluster.Admin, t.Context(), attr.Values{attr.WriteCache: "on"}
 	m.mkdir("ct")
-	format := ploop.Format{Geometry: image.Geometry{Version: 2, Size: 1 << 20, Cluster: 64 << 10}}
+	format := ploop.Format{Version: 2, Size: 1 << 20, Cluster: 64 << 10}
 	check(ploop.Create(ok(m.disks.Folder(ctx, "/ct")), descriptor.Name, "root.hds", format, nil))
 	ok(c.CreateTarget(ctx, "t", admin.CreateTargetOptions{Portals: []string{"192.0.2.1"}}))
 	_, err := c.AddLUN(ctx, "t", 1, admin.AddLUNOptions{Disk: disk, Attributes: cached})

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"maps"
 	"math/rand/v2"
 	"sync"
 	"time"
@@ -294,9 +295,7 @@ func (s *fakeServer) kill(power bool) {
 			r.forgot = r.unverified
 			r.losePowerBelow()
 			r.blocks = make(map[uint32][]byte, len(r.synced))
-			for no, b := range r.synced {
-				r.blocks[no] = b
-			}
+			maps.Copy(r.blocks, r.synced)
 		}
 	}
 	s.mu.Unlock()

@@ -2,6 +2,7 @@ package blockstore
 
 import (
 	"cmp"
+	"maps"
 	"slices"
 
 	"pstorage/blockstore/block"
@@ -276,8 +277,6 @@ func (r *fakeReplica) put(_ chunk.ID, offset uint32, data []byte) {
 
 func (r *fakeReplica) sync() {
 	r.synced = make(map[uint32][]byte, len(r.blocks))
-	for no, b := range r.blocks {
-		r.synced[no] = b
-	}
+	maps.Copy(r.synced, r.blocks)
 	r.syncBelow()
 }

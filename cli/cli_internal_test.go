@@ -12,7 +12,7 @@ import (
 func TestExamplesParse(t *testing.T) {
 	root := Root(&cmdutil.Env{})
 	visit(root, func(command *cobra.Command) {
-		for _, line := range strings.Split(command.Example, "\n") {
+		for line := range strings.SplitSeq(command.Example, "\n") {
 			line, _, _ = strings.Cut(line, "#")
 			words := strings.Fields(line)
 			if len(words) == 0 || words[0] != cmdutil.ProgramName {

@@ -70,8 +70,8 @@ func TestTheCommandsThatTheConsolePrintsForAHostParse(t *testing.T) {
 	for _, line := range lines {
 		checkParses(t, strings.Fields(line)[1:])
 	}
-	failed := view.Disk{Servers: []views.CS{{ID: 1025}}}
-	failed.Cause = &views.Condition{Advice: catalog.ChunkServerFailing.Row().Remedy}
+	failed := view.Disk{Servers: []views.CS{{ID: 1025}},
+		Cause: &views.Condition{Advice: catalog.ChunkServerFailing.Row().Remedy}}
 	checkParses(t, failed.Replace())
 }
 

@@ -36,7 +36,7 @@ func newPair(t *testing.T) *pair {
 // same compares the top layers of both, and verifies the data.
 func (p *pair) same(t *testing.T, version uint64) {
 	t.Helper()
-	for block := uint32(0); block < testBlocks; block++ {
+	for block := range uint32(testBlocks) {
 		a, b := do(p.fromC, readCall(testChunk, version, block)), do(p.toC, readCall(testChunk, version, block))
 		wantStatus(t, a, wire.OK)
 		wantStatus(t, b, wire.OK)

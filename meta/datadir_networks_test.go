@@ -87,7 +87,7 @@ func TestTheFileWithTheNetworksIsAsBefore(t *testing.T) {
 		t.Fatal(err)
 	}
 	got, err := readNetworks(dir)
-	want := networksKept{Texts: networks.Texts{Back: "10.30.100.0/24", Front: "lan=192.168.10.0/24"}, Applied: 345, Given: true}
+	want := networksKept{Back: "10.30.100.0/24", Front: "lan=192.168.10.0/24", Applied: 345, Given: true}
 	if err != nil || got != want {
 		t.Fatalf("%+v, %v", got, err)
 	}
@@ -105,7 +105,7 @@ func TestAServerThatWasJustElectedKeepsTheNetworksItWasGiven(t *testing.T) {
 	c := found(t, 1)
 	s := leads(t, c.up()...)
 	leadership{s}.End() // Raft still has it as the leader
-	given := networksKept{Texts: networks.Texts{Back: "127.0.0.0/8"}, Given: true}
+	given := networksKept{Back: "127.0.0.0/8", Given: true}
 	s.networks.Store(&given)
 	if err := s.keepNetworks(); err != nil || *s.networks.Load() != given {
 		t.Errorf("%+v, %v", s.networks.Load(), err)

@@ -2,6 +2,7 @@ package meta
 
 import (
 	"context"
+	"slices"
 
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
@@ -54,10 +55,8 @@ func (s *Server) receive(ctx context.Context) error {
 	if peer, proven := transport.PeerOf(ctx); proven && !peer.Roles.Any(trust.Metadata|trust.Chunks) {
 		return nil
 	}
-	for _, v := range metadata.ValueFromIncomingContext(ctx, position.Header) {
-		if s.prover.ReceiveFromCaller(v) {
-			return s.notLeader()
-		}
+	if slices.ContainsFunc(metadata.ValueFromIncomingContext(ctx, position.Header), s.prover.ReceiveFromCaller) {
+		return s.notLeader()
 	}
 	return nil
 }

@@ -171,7 +171,7 @@ func resident(b *testing.B) (anonymous, mapped uint64) {
 	if err != nil {
 		b.Skip(err)
 	}
-	for _, line := range strings.Split(string(text), "\n") {
+	for line := range strings.SplitSeq(string(text), "\n") {
 		fields := strings.Fields(line)
 		if len(fields) < 2 {
 			continue

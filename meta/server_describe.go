@@ -20,10 +20,9 @@ type Running struct {
 // Describe returns the server's state, whether it leads or not.
 func (s *Server) Describe() (*Running, error) {
 	id := s.identity
-	out := &Running{Leads: s.Leading(), Leader: s.leaderAddress(), Progress: s.node.Stats(), State: State{
+	out := &Running{Leads: s.Leading(), Leader: s.leaderAddress(), Progress: s.node.Stats(),
 		Server:  StateServer{id.Node, id.Cluster, fmt.Sprintf("%x", id.ClusterID[:]), id.Address, false},
-		Members: []json.RawMessage{}, Servers: []json.RawMessage{},
-	}}
+		Members: []json.RawMessage{}, Servers: []json.RawMessage{}}
 	if err := s.prover.MayLead(); err != nil {
 		out.Problem = err.Error()
 	}

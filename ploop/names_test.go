@@ -5,10 +5,9 @@ import (
 	"testing"
 
 	"pstorage/ploop/descriptor"
-	"pstorage/ploop/image"
 )
 
-var smallFormat = Format{Geometry: image.Geometry{Version: 2, Size: size, Cluster: cluster}}
+var smallFormat = Format{Version: 2, Size: size, Cluster: cluster}
 
 func TestNamesThatADescriptorCannotHoldAreRefused(t *testing.T) {
 	tree, top := newLab(t, 1).open(), descriptor.Top

@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
+	"maps"
 	"math/rand/v2"
 	"slices"
 	"testing"
@@ -50,7 +51,7 @@ func newLab(t *testing.T, seed uint64) *lab { return newLabIn(t, seed, memory{di
 
 func newLabIn(t *testing.T, seed uint64, files Files) *lab {
 	l := &lab{t: t, rnd: rand.New(rand.NewPCG(seed, 1)), files: files, want: map[descriptor.GUID]*imagetest.Disk{}}
-	l.format = Format{Geometry: image.Geometry{Version: 1 + int(seed%2), Size: size, Cluster: cluster}, Raw: seed%4 == 3}
+	l.format = Format{Version: 1 + int(seed%2), Size: size, Cluster: cluster, Raw: seed%4 == 3}
 	if err := Create(l.files, descriptor.Name, "root.hds", l.format, nil); err != nil {
 		t.Fatal(err)
 	}
@@ -87,9 +88,7 @@ func (l *lab) write(tree *Tree) error {
 // done.
 func (l *lab) change(tree *Tree) (map[descriptor.GUID]*imagetest.Disk, error) {
 	next := map[descriptor.GUID]*imagetest.Disk{}
-	for id, model := range l.want {
-		next[id] = model
-	}
+	maps.Copy(next, l.want)
 	var snapshots []descriptor.GUID
 	for _, s := range tree.States {
 		if s.Temporary == "" && s.ID != descriptor.Top {

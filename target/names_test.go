@@ -18,7 +18,6 @@ import (
 	"pstorage/meta/metapb"
 	"pstorage/ploop"
 	"pstorage/ploop/descriptor"
-	"pstorage/ploop/image"
 	"pstorage/ploop/namespace"
 )
 
@@ -133,7 +132,7 @@ func TestOnlyARollbackChangesTheContentsOfAPloopDisk(t *testing.T) {
 	v, _ := serveDisks(t)
 	directory, err := v.disks.Folder(t.Context(), "/vm")
 	must(err)
-	must(ploop.Create(directory, descriptor.Name, "root.hds", ploop.Format{Geometry: image.Geometry{Version: 2, Size: 1 << 20, Cluster: 64 << 10}}, nil))
+	must(ploop.Create(directory, descriptor.Name, "root.hds", ploop.Format{Version: 2, Size: 1 << 20, Cluster: 64 << 10}, nil))
 	for i, step := range []struct {
 		change   func(*ploop.Tree) error
 		contents uint64
@@ -162,7 +161,7 @@ func TestARollbackOfAnImageChangesTheContentsOfItsPloopDisk(t *testing.T) {
 	v, m := serveDisks(t)
 	directory, err := v.disks.Folder(ctx, "/vm")
 	must(err)
-	must(ploop.Create(directory, descriptor.Name, "root.hds", ploop.Format{Geometry: image.Geometry{Version: 2, Size: 1 << 20, Cluster: 64 << 10}}, nil))
+	must(ploop.Create(directory, descriptor.Name, "root.hds", ploop.Format{Version: 2, Size: 1 << 20, Cluster: 64 << 10}, nil))
 	d, before, err := v.Open(ctx, name)
 	must(err)
 	_, err = m.Snapshot(ctx, &metapb.SnapshotRequest{Paths: []string{path}, Ids: [][]byte{id}})
@@ -182,7 +181,7 @@ func TestAReusedNameNeverOpensTheDeletedPloopDisk(t *testing.T) {
 	for _, size := range []int64{8 << 20, 4 << 20} {
 		directory, err := v.disks.Folder(t.Context(), "/vm")
 		must(err)
-		format := ploop.Format{Geometry: image.Geometry{Version: 2, Size: size, Cluster: 64 << 10}}
+		format := ploop.Format{Version: 2, Size: size, Cluster: 64 << 10}
 		must(ploop.Create(directory, descriptor.Name, "root.hds", format, nil))
 		for range 2 { // the second user shares the disk
 			d, _, err := v.Open(t.Context(), "vm/"+descriptor.Name)

@@ -171,7 +171,7 @@ func (s scope) quotaDetail(err error) string {
 	q, known := errors.AsType[*admin.QuotaError](err) // an older leader does not send the figures
 	switch {
 	case known && s.contains(q.Directory):
-		figures := &fsm.QuotaError{Quota: fsm.Quota{Path: cmp.Or(q.Directory, "/"), Limit: q.Limit, Used: q.Used}, More: q.More}
+		figures := &fsm.QuotaError{Path: cmp.Or(q.Directory, "/"), Limit: q.Limit, Used: q.Used, More: q.More}
 		return size.InText(figures.Error())
 	case !s.confined():
 		return err.Error()

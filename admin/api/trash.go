@@ -85,7 +85,7 @@ func (c *caller) restoreTrashEntry(ctx context.Context, in *struct {
 		return nil, problem(admin.Invalid, "in_place requires an entry that has in_place set, and takes no name")
 	}
 	e.InPlace = in.Body.InPlace
-	plan := &admin.RestoreTrashPlan{Entries: []views.TrashEntry{e}, RestoreTrashOptions: admin.RestoreTrashOptions{NewUUID: in.Body.NewUUID}}
+	plan := &admin.RestoreTrashPlan{Entries: []views.TrashEntry{e}, NewUUID: in.Body.NewUUID}
 	if in.Body.Name != "" {
 		if plan.To, err = c.scope.newVolumeName(in.Body.Name); err != nil {
 			return nil, err

@@ -11,7 +11,7 @@ import (
 func TestEventsLinkOnlyToObjectsThatExist(t *testing.T) {
 	s := &views.Status{CS: []views.CS{{ID: 1025, Host: "id1", Machine: "node1"}}}
 	p := &page{Picture: &picture{Status: s, Volumes: view.NewVolumes([]views.Volume{{Name: "a&b"}}, s),
-		Serving: view.Serving{Targets: []views.Target{{IQN: "iqn.t"}}}}}
+		Targets: []views.Target{{IQN: "iqn.t"}}}}
 	for _, c := range [][3]string{
 		{health.Volume, "a&b", "/volume?name=a%26b"}, {health.Volume, "deleted", ""},
 		{health.ChunkServer, "1025", "/host?name=id1#servers"}, {health.ChunkServer, "7", ""},

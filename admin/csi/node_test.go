@@ -98,7 +98,7 @@ type claim struct {
 func (w *worker) claim(id string, capability *spec.VolumeCapability) *claim {
 	check(w.site.publish(id, w.config.NodeID, capability))
 	c := &claim{w, id, filepath.Join(w.dir, "staging-"+id), filepath.Join(w.dir, "pod-"+id), capability}
-	n := &node{Config: Config{DataPath: w.config.DataPath, run: datapath.Run}}
+	n := &node{DataPath: w.config.DataPath, run: datapath.Run}
 	w.t.Cleanup(func() {
 		if err := errors.Join(unmount(c.path), unmount(c.path+"-2"), n.unstage(w.ctx, id, c.staging)); err != nil {
 			w.t.Error(err)

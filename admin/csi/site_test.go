@@ -119,7 +119,7 @@ func (s *site) announce(nodeID string, host *admin.Client) (leave func()) {
 	s.t.Cleanup(func() { p.Leave(true) })
 	await := func(running bool) {
 		eventually.Succeeds(s.t, patience, func() error {
-			if ok((&controller{Config: Config{Admin: s.Admin}}).runningNodes(s.ctx)).runsOn(nodeID, here.ID) != running {
+			if ok((&controller{Admin: s.Admin}).runningNodes(s.ctx)).runsOn(nodeID, here.ID) != running {
 				return errors.New("the list of nodes has not changed")
 			}
 			return nil

@@ -25,7 +25,7 @@ func testRansomware(t *testing.T, server *s3.Server) {
 	must(t, err)
 	device := block.NewMemory(int64(len(data)))
 	blocktest.Must(t, device, blocktest.Write(0, data))
-	_, err = r.Create(ctx, repo.Source{Description: repo.Description{Volume: "db"}, Device: device})
+	_, err = r.Create(ctx, repo.Source{Volume: "db", Device: device})
 	must(t, err)
 	all := []string{"config", "config-copy", "reserve"} // with versioning, SeaweedFS lists the first two out of order
 	for _, dir := range []string{"backups/", "packs/", "running/", "trash/"} {

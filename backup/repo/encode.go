@@ -74,7 +74,7 @@ func (c *creation) recoverPatch(ctx context.Context, old content, data []byte) (
 	if c.source.Base != nil || old.patch.isZero() || !c.known.trusts(old.ref) || c.keys.digest(old.patch.extract(data)) != old.patch.digest {
 		return pages, false, nil
 	}
-	stored := []storedBlock{{content: content{ref: old.ref}}}
+	stored := []storedBlock{{ref: old.ref}}
 	if err := c.readRun(ctx, stored); errors.Is(err, ErrDamaged) {
 		return pages, false, nil
 	} else if err != nil {

@@ -133,7 +133,7 @@ type saved struct {
 
 // save backs an image up, incrementally if there is a base.
 func save(ctx context.Context, r *Repository, volume string, m image, base saved) (saved, error) {
-	s := Source{Description: Description{Volume: volume}, Device: m}
+	s := Source{Volume: volume, Device: m}
 	if base.Backup != nil {
 		s.Base, s.Changed = base.Backup, m.since(base.image)
 	}

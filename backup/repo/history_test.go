@@ -44,7 +44,7 @@ func TestThePastIsFoundWhereARenewalChangesTheDates(t *testing.T) {
 	then := time.Date(2026, 3, 1, 2, 0, 0, 0, time.UTC)
 	r := must(Init(ctx, store, password))
 	for volume, created := range map[string]time.Time{"before": then.Add(-time.Hour), "after": then.Add(time.Hour)} {
-		must(r.Create(ctx, Source{Description: Description{Volume: volume, Created: created}, Device: block.NewMemory(BlockSize)}))
+		must(r.Create(ctx, Source{Volume: volume, Created: created, Device: block.NewMemory(BlockSize)}))
 	}
 	bucket := deletedBucket{data: map[string][]byte{}, renewed: then.AddDate(0, 0, 1)}
 	for info, err := range store.List(ctx, "") {

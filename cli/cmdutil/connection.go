@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
+	"slices"
 	"time"
 
 	"google.golang.org/grpc/codes"
@@ -50,7 +51,7 @@ func (c *Closers) Add(f func() error) { *c = append(*c, f) }
 // Close calls all functions, and joins their errors.
 func (c *Closers) Close() error {
 	var errs []error
-	for i := len(*c) - 1; i >= 0; i-- {
+	for i := range slices.Backward(*c) {
 		errs = append(errs, (*c)[i]())
 	}
 	return errors.Join(errs...)

@@ -143,7 +143,7 @@ func markdown(text string) string {
 		}
 		lines = nil
 	}
-	for _, line := range strings.Split(wrap(text), "\n") {
+	for line := range strings.SplitSeq(wrap(text), "\n") {
 		indented := strings.HasPrefix(line, " ")
 		continues := len(lines) > 0 && (indented == strings.HasPrefix(lines[0], " ") || listItem.MatchString(lines[0]))
 		if line == "" || listItem.MatchString(line) || !continues {

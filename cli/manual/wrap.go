@@ -54,7 +54,7 @@ func wrap(text string) string {
 		}
 		out, prose, tooLong = append(out, prose...), nil, false
 	}
-	for _, line := range strings.Split(strings.TrimRight(text, "\n"), "\n") {
+	for line := range strings.SplitSeq(strings.TrimRight(text, "\n"), "\n") {
 		if line != "" && !hanging.MatchString(line) {
 			prose, tooLong = append(prose, line), tooLong || !fits(line)
 			continue
@@ -70,7 +70,7 @@ func wrap(text string) string {
 // moves above its command, and a command continues after a backslash.
 func wrapExamples(text string) string {
 	var out []string
-	for _, line := range strings.Split(strings.TrimRight(text, "\n"), "\n") {
+	for line := range strings.SplitSeq(strings.TrimRight(text, "\n"), "\n") {
 		if command, comment, found := strings.Cut(line, "  # "); found && !fits(line) {
 			out, line = append(out, fill("  # ", comment, "  # ", "")), strings.TrimRight(command, " ")
 			if line == "" {

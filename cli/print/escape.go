@@ -67,8 +67,8 @@ func flatten(v reflect.Value) {
 	case kind == reflect.String:
 		v.SetString(views.Printable(v.String()))
 	case kind == reflect.Struct:
-		for i := range v.NumField() {
-			flatten(v.Field(i))
+		for _, field := range v.Fields() {
+			flatten(field)
 		}
 	case kind == reflect.Slice:
 		v.Set(reflect.AppendSlice(reflect.MakeSlice(v.Type(), 0, v.Len()), v))

@@ -8,10 +8,10 @@ import (
 )
 
 func TestWhatIsNotKnownOfUsageIsNotTold(t *testing.T) {
-	known := views.Usage{Snapshot: views.Snapshot{Name: "a", Size: 10 << 30}, Data: 1 << 20}
+	known := views.Usage{Name: "a", Size: 10 << 30, Data: 1 << 20}
 	known.Count(4096, 3)
 	var out strings.Builder
-	if err := UsageTable(&out, []views.Usage{known, {Snapshot: views.Snapshot{UUID: "u"}}}); err != nil {
+	if err := UsageTable(&out, []views.Usage{known, {UUID: "u"}}); err != nil {
 		t.Fatal(err)
 	}
 	want := "SNAPSHOT  SIZE DATA WRITTEN SPACE\na        10GiB 1MiB    4KiB 12KiB\nu           0B   0B       -     -\n"

@@ -37,7 +37,7 @@ type cleaning struct {
 // CleanSteps returns the steps that delete a retired host's servers and configuration, and free its
 // disks. It refuses unless the host is known to be no longer needed.
 func CleanSteps(ctx context.Context, env *cmdutil.Env, abandon []string) (steps plan.Plan, err error) {
-	c := &cleaning{Guard: Guard{Env: env, Abandon: abandon}}
+	c := &cleaning{Env: env, Abandon: abandon}
 	if err := c.inspect(ctx); err != nil || c.isClean() {
 		return nil, err
 	}

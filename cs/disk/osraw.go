@@ -54,7 +54,7 @@ func openRaw(name string, flags int) (*osRaw, error) {
 		}
 		switch err {
 		case nil:
-			return &osRaw{osFile: osFile{fd: fd, name: name}}, nil
+			return &osRaw{fd: fd, name: name}, nil
 		case unix.EINTR:
 		default:
 			return nil, err

@@ -112,7 +112,7 @@ func (r *replica) Fill(_ context.Context, span Span, first uint32, codes []uint3
 }
 
 func (r *replica) spec(scheme Scheme, codec Codec) Spec {
-	return Spec{Identity: Identity{ID: 77, Chunk: testChunk, Version: 5, Scheme: scheme}, Blocks: r.blocks, Layers: r.numbers(), Codec: codec}
+	return Spec{ID: 77, Chunk: testChunk, Version: 5, Scheme: scheme, Blocks: r.blocks, Layers: r.numbers(), Codec: codec}
 }
 
 // logText returns data that compresses to less than half.

@@ -111,7 +111,7 @@ func TestEveryChangedOrMissingByteOfAnIndexIsNoticed(t *testing.T) {
 
 func TestTheIndexOfAFullChunkIsSmall(t *testing.T) {
 	t.Parallel()
-	x := &Index{Identity: Identity{Scheme: Scheme{4, 2}}, Blocks: 16384, Layers: []uint32{1}, digests: make([][sha256.Size]byte, 6)}
+	x := &Index{Scheme: Scheme{4, 2}, Blocks: 16384, Layers: []uint32{1}, digests: make([][sha256.Size]byte, 6)}
 	count, err := x.setExtents([]extent{{layer: 1, count: x.Blocks, kind: kindData}})
 	if x.slots = newSlots(count, nil); err != nil || x.MemorySize() > 512 {
 		t.Errorf("%d bytes: %v", x.MemorySize(), err)

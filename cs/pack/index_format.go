@@ -88,8 +88,8 @@ func DecodeIndex(p []byte) (x *Index, shard int, err error) {
 	case crc32.Checksum(p[checkedFrom:h.Length], castagnoli) != h.CRC:
 		return nil, 0, fmt.Errorf("%w: index checksum mismatch", ErrFormat)
 	}
-	x = &Index{Blocks: h.Blocks, size: roundUp(int64(h.Length), pageSize), Identity: Identity{ID: h.ID, Version: h.Version,
-		Chunk: chunk.ID{File: h.File, Index: h.Chunk}, Scheme: Scheme{int(h.Data), int(h.Parity)}}}
+	x = &Index{Blocks: h.Blocks, size: roundUp(int64(h.Length), pageSize), ID: h.ID, Version: h.Version,
+		Chunk: chunk.ID{File: h.File, Index: h.Chunk}, Scheme: Scheme{int(h.Data), int(h.Parity)}}
 	if err := x.decode(h, p[headerSize:h.Length]); err != nil {
 		return nil, 0, fmt.Errorf("%w: %v: %w", ErrFormat, x.Identity, err)
 	}

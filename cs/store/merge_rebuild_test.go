@@ -138,8 +138,7 @@ func (p *mergePull) pullAll(listed []uint32) bool {
 	last := uint32(0)
 	for _, l := range p.to.Gone(7).Standing(listed) {
 		err := p.pull(l, l-last-1)
-		var merged storeapi.ErrMerged
-		if errors.As(err, &merged) {
+		if merged, ok := errors.AsType[storeapi.ErrMerged](err); ok {
 			must(p.t, p.to.MarkGone(7, l, merged.Into))
 			return false
 		}

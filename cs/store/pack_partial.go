@@ -29,7 +29,7 @@ func (r *replica) inPack(code uint32) bool {
 // packedBlock is called with r.mu held.
 func (r *replica) packedBlock(chain []*layer, block uint32) *packedBlock {
 	top := r.file.goneLayers().Next(chain[len(chain)-1].num)
-	return &packedBlock{packRead: packRead{r: r, from: r.pack, layers: pack.Span{Highest: top}, first: block}}
+	return &packedBlock{r: r, from: r.pack, layers: pack.Span{Highest: top}, first: block}
 }
 
 func (p Packing) read(b *packedBlock) error {

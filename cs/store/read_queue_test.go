@@ -15,7 +15,7 @@ import (
 // readQueued reads through a queue. A read that the queue refuses fails with ErrWouldBlock.
 func readQueued(s *Store, a storeapi.Access, length uint32) *storeapi.Read {
 	done := make(chan struct{})
-	read := &storeapi.QueuedRead{Read: storeapi.Read{Chunk: idA, Access: a, Length: length, Codes: make([]uint32, length/bs)}}
+	read := &storeapi.QueuedRead{Chunk: idA, Access: a, Length: length, Codes: make([]uint32, length/bs)}
 	q := s.NewReadQueue(func([]*storeapi.QueuedRead) { close(done) })
 	if len(q.Start([]*storeapi.QueuedRead{read})) > 0 {
 		read.Err = storeapi.ErrWouldBlock

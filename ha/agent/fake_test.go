@@ -240,7 +240,7 @@ func (l *fakeLeader) order(action hapb.Order_Action, within time.Duration, resou
 	for _, text := range resources {
 		name, parts, _ := strings.Cut(text, ":")
 		r := &hapb.Resource{Name: name}
-		for _, p := range strings.Split(parts, ",") {
+		for p := range strings.SplitSeq(parts, ",") {
 			r.Parts = append(r.Parts, &hapb.Part{Part: &hapb.Part_Script{Script: p}})
 		}
 		l.orders.Orders = append(l.orders.Orders, &hapb.Order{Resource: r, Generation: 1 + l.moves,

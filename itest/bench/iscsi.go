@@ -206,7 +206,7 @@ func throughISCSI(ctx context.Context, c config, generator string, who *contende
 
 // parseLoad reads the generator's line: iops=N MiBps=N p50=N p99=N p999=N initiator_cores=N.
 func parseLoad(line string) (s sample, err error) {
-	for _, word := range strings.Fields(line) {
+	for word := range strings.FieldsSeq(line) {
 		name, text, _ := strings.Cut(word, "=")
 		to := map[string]*float64{"iops": &s.perSecond, "p50": &s.p50, "p99": &s.p99, "initiator_cores": &s.client}[name]
 		if to == nil {

@@ -91,7 +91,7 @@ func run() (err error) {
 	ctx, stop := signal.NotifyContext(context.Background(), syscall.SIGINT, syscall.SIGTERM)
 	defer stop()
 	var errs []error
-	for _, suite := range strings.Split(c.suites, ",") {
+	for suite := range strings.SplitSeq(c.suites, ",") {
 		f := map[string]func(context.Context, config) error{"front": front, "fio": throughFio, "copy": throughCopy,
 			"cluster": clusterSuite, "iscsi": iscsiSuite, "protection": protection, "ceph": againstCeph, "mount": mountSuite,
 			"disk": diskSuite, "slowdisk": slowDiskSuite, "slowdisk1": oneSlowDiskSuite, "delay": delaySuite,

@@ -11,7 +11,6 @@ import (
 	"pstorage/blockstore/blocktest"
 	"pstorage/ploop"
 	"pstorage/ploop/descriptor"
-	"pstorage/ploop/image"
 )
 
 const targetName = "san"
@@ -35,7 +34,7 @@ func (w *world) create(isDisk bool) *object {
 	w.log("create %s", o.name())
 	if o.isDisk {
 		get(w.admin.CreateDirectory(w.ctx, o.path(), nil))(w)
-		format := ploop.Format{Geometry: image.Geometry{Version: 2, Size: int64(len(o.data)), Cluster: 64 << 10, Exact: true}}
+		format := ploop.Format{Version: 2, Size: int64(len(o.data)), Cluster: 64 << 10, Exact: true}
 		w.expect(w.inDisk(o, func(directory ploop.Files) error {
 			return ploop.Create(directory, descriptor.Name, "root.hds", format, nil)
 		}))

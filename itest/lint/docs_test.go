@@ -74,7 +74,7 @@ func TestArchitectureNamesWhatExists(t *testing.T) {
 // testsOfRules returns the tests in the list ruleTests, by the heading of their rule.
 func testsOfRules(t *testing.T) map[string][]string {
 	tests, rule := map[string][]string{}, ""
-	for _, line := range strings.Split(readPage(t, filepath.Join(moduleDir, ruleTests)), "\n") {
+	for line := range strings.SplitSeq(readPage(t, filepath.Join(moduleDir, ruleTests)), "\n") {
 		name, dir, _ := strings.Cut(line, " ")
 		switch {
 		case line == "" || line[0] == '#':

@@ -1,6 +1,7 @@
 package sim
 
 import (
+	"maps"
 	"testing"
 	"time"
 
@@ -188,9 +189,7 @@ func TestScriptsFindNothingWithAllRules(t *testing.T) {
 	for _, b := range bugs {
 		scripts[b.rule.String()] = b.script
 	}
-	for name, script := range more {
-		scripts[name] = script
-	}
+	maps.Copy(scripts, more)
 	for name, script := range scripts {
 		t.Run(name, func(t *testing.T) {
 			for _, seed := range seeds(t, 1) {

@@ -45,7 +45,7 @@ func (l *packLookups) GetPack(ctx context.Context, in *packpb.GetPackRequest, op
 
 func withPackedGuest(script func(packedGuest)) func(*stage) {
 	return func(st *stage) {
-		g := packedGuest{packStage: packStage{stage: st}, content: filled(), lookups: &packLookups{}}
+		g := packedGuest{stage: st, content: filled(), lookups: &packLookups{}}
 		client, meta, stop := g.startStoreClient(50, func(m metapb.MetaClient) metapb.MetaClient {
 			g.lookups.MetaClient = m
 			return g.lookups

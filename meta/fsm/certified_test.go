@@ -55,7 +55,7 @@ func TestTheFirstAuthorityCounts(t *testing.T) {
 		t.Errorf("%v", p)
 	}
 	mustDo(t, b, &fsmpb.SetProtection{Mode: proto.Uint32(ModeClosed)})
-	mustDo(t, b, &fsmpb.SetProtection{Crc: proto.Bool(true)})
+	mustDo(t, b, &fsmpb.SetProtection{Crc: new(true)})
 	b.refused(t, &fsmpb.SetProtection{Mode: proto.Uint32(ModeClosed + 1)}, ErrInvalid)
 	if p := b.protects(); p.Mode != ModeClosed || !p.Crc || p.Revision != 3 {
 		t.Errorf("%v", p)

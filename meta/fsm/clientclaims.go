@@ -201,7 +201,7 @@ func (c Claims) judge(keys [][]byte, nameOf func(hash []byte, file uint64) strin
 		if r.Export == "" {
 			continue
 		}
-		one := Claim{Claim: claim.Claim{Name: r.Export, Client: string(key[sha256.Size:]), Data: r.Volume, Owner: r.Owner}}
+		one := Claim{Name: r.Export, Client: string(key[sha256.Size:]), Data: r.Volume, Owner: r.Owner}
 		var file uint64
 		one.Path, file = c.resolve(claim.ParseName(r.Export))
 		one.Stale = contents != file

@@ -34,7 +34,7 @@ func drawServing(t *rapid.T) any {
 	switch rapid.IntRange(0, 7).Draw(t, "serving") {
 	case 0, 1:
 		c := joins(node)
-		c.Drained = proto.Bool(rapid.Bool().Draw(t, "drained"))
+		c.Drained = new(rapid.Bool().Draw(t, "drained"))
 		return c
 	case 2:
 		return &fsmpb.RemoveServingNode{Id: node}
@@ -166,7 +166,7 @@ func TestTheFormatOfResourcesIsPinned(t *testing.T) {
 	attendance := &fsmpb.Attendance{Client: []byte{1}, Incarnation: 2, Addresses: []string{"10.0.0.9"}}
 	var have strings.Builder
 	for _, m := range []proto.Message{
-		&fsmpb.SetServingNode{Id: "a", Settings: node, Drained: proto.Bool(true), Attendance: attendance},
+		&fsmpb.SetServingNode{Id: "a", Settings: node, Drained: new(true), Attendance: attendance},
 		&fsmpb.ServingNode{Id: "a", Settings: node, Drained: true, Attendance: attendance},
 		&fsmpb.SetResource{Name: "r", Settings: settings, Create: true},
 		&fsmpb.PlaceResource{Name: "r", Generation: 2, Event: event, Broken: "b"},

@@ -2,6 +2,7 @@ package fsm
 
 import (
 	"fmt"
+	"slices"
 	"strings"
 	"unicode/utf8"
 )
@@ -81,8 +82,8 @@ func (tx *txn) pathOf(id uint64) string {
 		return "/"
 	}
 	var b strings.Builder
-	for i := len(parts) - 1; i >= 0; i-- {
-		b.WriteString("/" + parts[i])
+	for _, part := range slices.Backward(parts) {
+		b.WriteString("/" + part)
 	}
 	return b.String()
 }

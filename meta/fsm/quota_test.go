@@ -3,6 +3,7 @@ package fsm
 import (
 	"errors"
 	"fmt"
+	"maps"
 	"slices"
 	"strings"
 	"testing"
@@ -264,9 +265,7 @@ func (m *quotaModel) change(t testing.TB, rt *rapid.T, b *bench, op, path string
 func (m *quotaModel) clone(t testing.TB, rt *rapid.T, b *bench, path string) {
 	all := map[byte]uint64{}
 	for _, own := range m.snaps {
-		for s, size := range own {
-			all[s] = size
-		}
+		maps.Copy(all, own)
 	}
 	if len(all) == 0 {
 		return

@@ -129,7 +129,7 @@ func (a *allocation) absent(v *fsm.View, indices []uint32) (absent []uint32, err
 // run chooses servers for all replicas, round by round, and commits them.
 func (a *allocation) run(ctx context.Context, client []byte) (err error) {
 	defer func() { a.release(errors.Is(err, ErrDeposed)) }()
-	for round := 0; round < allocateRounds; round++ {
+	for range allocateRounds {
 		picks := a.pick()
 		if len(picks) == 0 {
 			break

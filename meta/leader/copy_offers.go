@@ -71,7 +71,7 @@ func (l *Leader) CopyOffers() *CopyOffers { return l.copyOffers }
 
 func newCopyOffer(f *fsm.File, dead *liveness.Map) *copyOffer {
 	id := rand.Text()
-	o := &copyOffer{Job: jobs.Job{Key: id, Spec: []byte(id), Title: "merge of levels of " + f.Path[1:]}, file: f, wake: make(chan struct{}, 1)}
+	o := &copyOffer{Key: id, Spec: []byte(id), Title: "merge of levels of " + f.Path[1:], file: f, wake: make(chan struct{}, 1)}
 	if dead != nil {
 		o.Title, o.above, o.dead = "compaction of "+f.Path[1:], dead.Above, dead.Encode()
 	}

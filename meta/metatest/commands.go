@@ -54,8 +54,7 @@ func (s *process) answer(p *pipe, c *metapb.Command) {
 	}
 	if err != nil {
 		r.Error, r.SourceFailed = err.Error(), errors.Is(err, ErrSource)
-		var left BadLeft
-		if errors.As(err, &left) {
+		if left, ok := errors.AsType[BadLeft](err); ok {
 			r.Left = uint64(left)
 		}
 	} else if c.GetClearUnverified().GetProvenOnly() && s.Torn.Load() {

@@ -8,6 +8,7 @@ import (
 	"crypto/x509/pkix"
 	"errors"
 	"net/url"
+	"slices"
 	"strings"
 	"testing"
 	"testing/cryptotest"
@@ -72,12 +73,7 @@ func node(c *Credentials, now time.Time, revoked ...uuid.UUID) *Node {
 	return &Node{
 		Credentials: func() (*Credentials, error) { return c, nil },
 		Revoked: func(node uuid.UUID) bool {
-			for _, r := range revoked {
-				if r == node {
-					return true
-				}
-			}
-			return false
+			return slices.Contains(revoked, node)
 		},
 		Now: func() time.Time { return now },
 	}

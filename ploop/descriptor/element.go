@@ -56,7 +56,7 @@ func parseXML(b []byte) (*element, error) {
 }
 
 func newElement(name string) *element {
-	return &element{StartElement: xml.StartElement{Name: xml.Name{Local: name}}}
+	return &element{Name: xml.Name{Local: name}}
 }
 
 // children returns the child elements that have a name, or all if the name is empty.

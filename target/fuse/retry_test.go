@@ -37,7 +37,7 @@ func TestAFileThatIsReplacedTwiceOpensInTheSecondAttempt(t *testing.T) {
 		must(t, err)
 		must(t, errors.Join(large.Truncate(t.Context(), 2*files.MaxSmall), large.Close()))
 		s := newSystem(extend(names, Options{}), slog.New(slog.DiscardHandler))
-		open := &fuse.OpenIn{InHeader: fuse.InHeader{NodeId: uint64(info.ID)}}
+		open := &fuse.OpenIn{NodeId: uint64(info.ID)}
 		if got := s.Open(nil, open, &fuse.OpenOut{}); got != fuse.Status(unix.ESTALE) {
 			t.Errorf("the first attempt: %v", got)
 		}

@@ -202,7 +202,7 @@ func fillAttributes(info files.Info, out *fuse.Attr) {
 		info.Space = max(info.Space, 1)
 	}
 	*out = fuse.Attr{Ino: uint64(info.ID), Size: uint64(info.Size), Blocks: uint64(info.Space+sector-1) / sector, Blksize: preferred,
-		Mode: kinds[info.Kind] | info.Mode&07777, Nlink: info.Links, Owner: fuse.Owner{Uid: info.UID, Gid: info.GID}}
+		Mode: kinds[info.Kind] | info.Mode&07777, Nlink: info.Links, Uid: info.UID, Gid: info.GID}
 	out.SetTimes(&info.Accessed, &info.Modified, &info.Changed)
 }
 

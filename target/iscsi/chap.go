@@ -92,7 +92,7 @@ func (c *chap) key(key, value string) bool {
 // choose takes the first algorithm of the initiator's list that is implemented here.
 func (c *chap) choose(list string) {
 	c.asked, c.algorithm = true, 0
-	for _, a := range strings.Split(list, ",") {
+	for a := range strings.SplitSeq(list, ",") {
 		n, err := strconv.Atoi(a)
 		if err == nil && digests[n] != nil && c.algorithm == 0 {
 			c.algorithm = n

@@ -14,7 +14,7 @@ import (
 // answers returns the pairs of a login or text answer.
 func answers(p pdu) []string {
 	var out []string
-	for _, s := range strings.Split(string(p.data), "\x00") {
+	for s := range strings.SplitSeq(string(p.data), "\x00") {
 		if s != "" {
 			out = append(out, s)
 		}

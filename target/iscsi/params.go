@@ -93,7 +93,7 @@ func choose(list, want string) string {
 
 // digest takes the first value of the initiator's list that is supported.
 func digest(list string, on *bool) string {
-	for _, v := range strings.Split(list, ",") {
+	for v := range strings.SplitSeq(list, ",") {
 		if v == crc32c || v == none {
 			*on = v == crc32c
 			return v

@@ -66,7 +66,7 @@ func replay(t *testing.T, p *peer, file string) {
 func decodeLine(t *testing.T, line string) (out []byte) {
 	t.Helper()
 	var last []byte
-	for _, item := range strings.Fields(line) {
+	for item := range strings.FieldsSeq(line) {
 		if count, ok := strings.CutPrefix(item, "*"); ok {
 			n := 0
 			for _, d := range count {

@@ -20,7 +20,7 @@ func (sinkConn) SetDeadline(time.Time) error { return nil }
 
 // readerOf returns a Reader to which a server sends these replies.
 func readerOf(size int64, replies []byte) *Reader {
-	return &Reader{Export: Export{Size: size}, conn: sinkConn{}, in: bufio.NewReader(bytes.NewReader(replies)), hasHoles: true}
+	return &Reader{Size: size, conn: sinkConn{}, in: bufio.NewReader(bytes.NewReader(replies)), hasHoles: true}
 }
 
 // readerChunk encodes a chunk for cookie 0 whose payload consists of 32-bit words.

@@ -212,7 +212,7 @@ func (r *slowRegistry) SaveReservations(ctx context.Context, in *targetpb.SaveRe
 }
 
 func TestASaveThatCommitsLateDoesNotBlockAllLaterOnes(t *testing.T) {
-	s := New(&slowRegistry{registry: registry{epoch: 1}}, &process{1})
+	s := New(&slowRegistry{epoch: 1}, &process{1})
 	load(t, s, scsi.ReservationState{})
 	if s.Save(volumeID, state(1)) == nil || s.Save(volumeID, state(2)) == nil {
 		t.Fatal("an unanswered or overtaken save has succeeded")

@@ -80,7 +80,7 @@ func FuzzChain(f *testing.F) {
 	f.Fuzz(func(t *testing.T, input []byte, head uint16) {
 		data := make([]byte, 1024)
 		copy(data, input)
-		m := &memory{regions: []region{{mapping: mapping{data: data[:512:512]}}, {mapping: mapping{data: data[512:]}, guest: 512}}}
+		m := &memory{regions: []region{{data: data[:512:512]}, {data: data[512:], guest: 512}}}
 		r, before := new(request), slices.Clone(data)
 		if r.walk(m, data[:8*descriptorSize], head) != nil {
 			return

@@ -54,7 +54,7 @@ func (s *session) checkJobs() {
 			s.Errorf("the token is in %+v", state)
 		}
 	}
-	for _, verb := range strings.Fields("sync clone demote promote force-promote resync remove") {
+	for verb := range strings.FieldsSeq("sync clone demote promote force-promote resync remove") {
 		s.do(step{form: verb + "-mirror?mirror=m&directory=d", code: admin.NotFound, says: "no mirror is named m"})
 	}
 }
@@ -125,7 +125,7 @@ func TestServingAVolumeChangesNoOtherAccessUnasked(t *testing.T) {
 			t.Errorf("target %s has %q, want %q", target, got, want)
 		}
 	}
-	for _, name := range strings.Fields("a b c d") {
+	for name := range strings.FieldsSeq("a b c d") {
 		s.do(step{form: "create?size=1G&name=" + name})
 	}
 	s.do(step{form: "serve-iscsi?volume=a&initiators=*&name=own&address=127.0.0.1", code: admin.Invalid, says: "each initiator"})

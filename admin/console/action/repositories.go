@@ -91,7 +91,7 @@ func addRepository(ctx context.Context, t *task) error {
 		return err
 	}
 	r := admin.Registration{AppendOnly: t.text("append-only") != "",
-		RepositoryOptions: admin.RepositoryOptions{Name: t.text("name"), Location: location, Password: []byte(t.text("password"))}}
+		Name: t.text("name"), Location: location, Password: []byte(t.text("password"))}
 	if _, err := t.admin.RegisteredRepository(ctx, r.Name); err == nil {
 		return admin.Errorf(admin.Exists, "repository %s already exists; choose another name", r.Name)
 	} else if admin.CodeOf(err) != admin.NotFound {

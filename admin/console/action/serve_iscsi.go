@@ -100,7 +100,7 @@ func prepareServing(ctx context.Context, c *admin.Client, f *Form) error {
 }
 
 func servingCommands(a *Action, values url.Values) (all [][]string) {
-	t := &task{Order: Order{Action: a, Values: values}}
+	t := &task{Action: a, Values: values}
 	each := func(flag string, list []string) (args []string) {
 		for _, value := range list {
 			args = append(args, flag, value)

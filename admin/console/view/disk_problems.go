@@ -44,7 +44,7 @@ func findDiskProblems(s *views.Status) diskProblems {
 			for _, object := range p.Objects {
 				host, mount, _ := strings.Cut(object, ":")
 				found.unmounted = append(found.unmounted,
-					&Disk{Disk: views.Disk{Host: host, Name: mount}, diskFinding: diskFinding{State: DiskUnmounted, Cause: &p.Condition}})
+					&Disk{Host: host, Name: mount, State: DiskUnmounted, Cause: &p.Condition})
 			}
 		}
 	}

@@ -76,6 +76,6 @@ func TestADiskHasTheStateAndTheRemedyOfItsGravestProblem(t *testing.T) {
 func TestAHostNamesItsFailedDiskAndItsServers(t *testing.T) {
 	h := &Host{Status: views.HostStatus{Daemons: []views.HostDaemon{{Daemon: "csd", ID: 1025, State: "down"}, {Daemon: "csd", ID: 1026, State: "up"},
 		{Daemon: "targetd", State: "down"}}}}
-	disks := []*Disk{{Disk: views.Disk{Name: "sdb"}, diskFinding: diskFinding{State: DiskFailed}}, {diskFinding: diskFinding{State: DiskHealthy}}}
+	disks := []*Disk{{Name: "sdb", State: DiskFailed}, {State: DiskHealthy}}
 	expect(t, h.Outage(disks), "Disk sdb is out of service. Chunk server 1025 is down. Daemon targetd is down.")
 }

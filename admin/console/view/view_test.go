@@ -86,7 +86,7 @@ func TestAChartHasAGapWhereNoServerHasLed(t *testing.T) {
 func TestVolumesAreFoundSortedAndPaged(t *testing.T) {
 	var all []*Volume
 	for i := range 9 {
-		all = append(all, &Volume{Volume: views.Volume{Name: fmt.Sprint("DB", i), Size: uint64(i % 4), Degraded: uint64(i % 2)}})
+		all = append(all, &Volume{Name: fmt.Sprint("DB", i), Size: uint64(i % 4), Degraded: uint64(i % 2)})
 	}
 	rows, pager := Paginate(SelectVolumes(all, NewSearch("db DEGRADED"), "size"), 3, url.Values{"page": {"99"}, "q": {"x"}}, "page")
 	expect(t, fmt.Sprint(rows[0].Name, pager), "DB5{4 4 4 ?page=1&q=x }")
@@ -95,7 +95,7 @@ func TestVolumesAreFoundSortedAndPaged(t *testing.T) {
 func TestTheBusiestAndSlowestVolumesComeFirst(t *testing.T) {
 	var all []*Volume
 	for i, io := range []views.IO{{}, {Reads: 5, Writes: 6, Latency: 0.001}, {Reads: 10, ReadBytes: 1 << 30, Latency: 0.02}} {
-		all = append(all, &Volume{Volume: views.Volume{Name: fmt.Sprint(i)}, IO: io})
+		all = append(all, &Volume{Name: fmt.Sprint(i), IO: io})
 	}
 	for order, want := range map[string]string{"iops": "120", "-iops": "021", "latency": "210"} {
 		rows := SelectVolumes(all, nil, order)

@@ -9,7 +9,7 @@ import (
 
 func TestVolumesAreFoundByLabelsAndWholeUUIDs(t *testing.T) {
 	const id = "0b7cdb52-6f0c-4d4e-9c53-5d3f1c1f7a10"
-	all := []*Volume{{Volume: views.Volume{Name: "db"}}, {Volume: views.Volume{Name: "web", UUID: id, Labels: views.Labels{"env": "Prod"}}}}
+	all := []*Volume{{Name: "db"}, {Name: "web", UUID: id, Labels: views.Labels{"env": "Prod"}}}
 	for search, want := range map[string]string{"db": "db", "env=prod": "web", id: "web"} {
 		if found := SelectVolumes(all, NewSearch(search), "name"); len(found) != 1 || found[0].Name != want {
 			t.Errorf("%q finds %v", search, found)

@@ -152,7 +152,7 @@ func (c *Client) Device(ctx context.Context, id string) (Device, error) {
 	}
 	ctx, cancel := context.WithTimeout(ctx, queryTimeout)
 	defer cancel()
-	return c.call(ctx, "device", call{Request: Request{UUID: id}})
+	return c.call(ctx, "device", call{UUID: id})
 }
 
 // Grow waits until the device of a volume has at least a size.
@@ -172,7 +172,7 @@ func (c *Client) LendReserve(ctx context.Context, id string, bytes int64) error 
 
 // Unmap flushes and removes the device of a volume, if it has one. It fails if that is in use.
 func (c *Client) Unmap(ctx context.Context, id string) error {
-	_, err := c.call(ctx, "unmap", call{Request: Request{UUID: id}})
+	_, err := c.call(ctx, "unmap", call{UUID: id})
 	return err
 }
 

@@ -37,7 +37,7 @@ func checkLoop() error {
 }
 
 func (s *Server) mapLoop(ctx context.Context, r Request) (_ mapping, err error) {
-	d := &loopDevice{server: s, record: record{Request: r, Kind: Loop}}
+	d := &loopDevice{server: s, Request: r, Kind: Loop}
 	catalog := s.Catalog
 	if r.Overlay {
 		catalog = s.overlays

@@ -31,7 +31,7 @@ func goldenMetadata(t testing.TB) []byte {
 }
 
 func withMetadata(volume string, metadata []byte) *repo.Backup {
-	return &repo.Backup{Description: repo.Description{Volume: volume, Metadata: metadata}, Size: 1 << 20}
+	return &repo.Backup{Volume: volume, Metadata: metadata, Size: 1 << 20}
 }
 
 func TestTheFormatOfBackupMetadataIsStable(t *testing.T) {

@@ -151,7 +151,7 @@ func (run *Run) backUpCaptured(ctx context.Context, it *Item) (_ *repo.Backup, e
 			return nil, err
 		}
 	}
-	s := repo.Source{Device: bytesDevice(data), Description: repo.Description{Volume: it.Name, Created: it.created, Group: it.group, GroupSize: it.groupSize}}
+	s := repo.Source{Device: bytesDevice(data), Volume: it.Name, Created: it.created, Group: it.group, GroupSize: it.groupSize}
 	if s.Metadata, err = run.describer.describe(ctx, it, uint64(len(data))); err != nil {
 		return nil, err
 	}

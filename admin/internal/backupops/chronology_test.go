@@ -64,7 +64,7 @@ func TestAWrongClockGivesNoNameToItsFormerOwner(t *testing.T) {
 
 func TestTheTimesOfACopiedRepositoryAreNoEvidence(t *testing.T) {
 	backup := func(name string, sequence uint64, created, stored int64, group byte) *repo.Backup {
-		return &repo.Backup{Description: repo.Description{Volume: name, Created: time.Unix(created, 0), Group: repo.ID{group}},
+		return &repo.Backup{Volume: name, Created: time.Unix(created, 0), Group: repo.ID{group},
 			Sequence: sequence, Stored: time.Unix(1e7+stored, 0)}
 	}
 	first, second, other := backup("a", 1, 10, 3, 1), backup("a", 2, 20, 2, 2), backup("b", 1, 30, 1, 3)

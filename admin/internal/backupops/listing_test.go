@@ -92,7 +92,7 @@ func TestRetentionFollowsIdentities(t *testing.T) {
 func TestARestoreBeforeATimeIgnoresLaterBackups(t *testing.T) {
 	attack := time.Unix(100, 0)
 	for created, want := range map[int64]bool{99: true, 100: false, 101: false} {
-		b := &repo.Backup{Description: repo.Description{Created: time.Unix(created, 0)}}
+		b := &repo.Backup{Created: time.Unix(created, 0)}
 		if (Catalog{Before: attack}).includes(b) != want || !(Catalog{}).includes(b) {
 			t.Errorf("a backup of second %d", created)
 		}

@@ -110,7 +110,7 @@ func newWorld(t *testing.T) *world { return newWorldIn(t, oldStore{objectstest.N
 
 func newWorldIn(t *testing.T, store objects.Store) *world {
 	r, err := repo.Init(t.Context(), store, []byte("secret"))
-	w := &world{t: t, Catalog: Catalog{Repo: r}}
+	w := &world{t: t, Repo: r}
 	w.must(err)
 	return w
 }

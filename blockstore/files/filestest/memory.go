@@ -39,7 +39,7 @@ func New() *Memory {
 
 func newNode(id, parent files.ID, n files.New) *node {
 	now := time.Now()
-	out := &node{Info: files.Info{ID: id, Kind: n.Kind, Mode: n.Mode, UID: n.UID, GID: n.GID, Links: 1, Accessed: now, Modified: now, Changed: now},
+	out := &node{ID: id, Kind: n.Kind, Mode: n.Mode, UID: n.UID, GID: n.GID, Links: 1, Accessed: now, Modified: now, Changed: now,
 		parent: parent, target: n.Target, attributes: map[string][]byte{}, content: content{}}
 	switch n.Kind {
 	case files.Folder:

@@ -119,7 +119,7 @@ func (c *command) copy(ctx context.Context, from *image.Disk, to string) error {
 	if err != nil {
 		return err
 	}
-	format := ploop.Format{Geometry: image.Geometry{Version: 2, Size: from.Size(), Cluster: from.Header().Cluster, Exact: true}}
+	format := ploop.Format{Version: 2, Size: from.Size(), Cluster: from.Header().Cluster, Exact: true}
 	return ploop.CreateImage(folder, name, format, func(d *image.Disk) error { return d.CopyFrom(ctx, from) })
 }
 

@@ -29,7 +29,7 @@ func (l lab) must(err error) {
 // image creates an image of a size, with data at its start, and returns its Image element.
 func (l lab) image(id descriptor.GUID, name, kind string, size int, data []byte) string {
 	l.t.Helper()
-	format := ploop.Format{Geometry: image.Geometry{Version: 2, Size: int64(size), Cluster: foreignCluster, Exact: true}, Raw: kind == "Plain"}
+	format := ploop.Format{Version: 2, Size: int64(size), Cluster: foreignCluster, Exact: true, Raw: kind == "Plain"}
 	l.must(ploop.CreateImage(ploop.Folder(l.dir), name, format, func(d *image.Disk) error {
 		_, err := d.WriteAt(data, 0)
 		return err

@@ -19,7 +19,7 @@ func TestTheGuidesNamesAndPagesAreInstalledAndRemoved(t *testing.T) {
 	install := []string{"install-files", "--destdir", s.Root, "--prefix", "/usr", "--helpers", "/usr/sbin"}
 	s.Must(install...)
 	s.Must(install...)
-	for _, name := range strings.Fields(`bin/pstorage-make-cs bin/pstorage-rm-cs bin/pstorage-mdsd bin/pstorage-csd bin/pstorage-targetd bin/pstorage-iscsi
+	for name := range strings.FieldsSeq(`bin/pstorage-make-cs bin/pstorage-rm-cs bin/pstorage-mdsd bin/pstorage-csd bin/pstorage-targetd bin/pstorage-iscsi
 		bin/pstorage-nbd bin/pstorage-mount bin/pstorage-hwflush-check bin/prepare_pstorage_drive bin/shaman bin/ploop sbin/mount.ploop sbin/mount.fuse.pstorage
 		lib/systemd/system-generators/pstorage-generator lib/systemd/system/shamand.service share/bash-completion/completions/shaman
 		share/man/man1/pstorage.1.gz share/man/man1/pstorage-set-attr.1.gz share/man/man1/shaman.1.gz share/man/man8/mount.ploop.8.gz

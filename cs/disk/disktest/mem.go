@@ -8,6 +8,7 @@ import (
 	"maps"
 	"math/rand/v2"
 	"path"
+	"slices"
 	"sort"
 	"strings"
 	"sync"
@@ -304,7 +305,7 @@ func (n *memNode) powerCut(rnd *rand.Rand, atomic bool) {
 	for p := range n.dirty {
 		dirty = append(dirty, p)
 	}
-	sort.Slice(dirty, func(i, j int) bool { return dirty[i] < dirty[j] })
+	slices.Sort(dirty)
 	for _, p := range dirty {
 		switch rnd.IntN(outcomes) {
 		case 0: // old
@@ -324,9 +325,7 @@ func (n *memNode) powerCut(rnd *rand.Rand, atomic bool) {
 func (n *memNode) forget() {
 	n.size, n.dirty = n.durSize, map[int64]bool{}
 	n.pages = make(map[int64]*memData, len(n.durable))
-	for p, d := range n.durable {
-		n.pages[p] = d
-	}
+	maps.Copy(n.pages, n.durable)
 }
 
 // tear mixes sectors of two versions of a page. A page that was a hole before is never torn: the

@@ -7,6 +7,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"slices"
 	"strings"
 	"time"
 
@@ -44,8 +45,8 @@ func (j *runner) withCSI(ctx context.Context, o cluster.Options, trial func(*csi
 		return "", err
 	}
 	defer func() {
-		for i := len(s.cleanups) - 1; i >= 0; i-- {
-			err = errors.Join(err, s.cleanups[i]())
+		for _, v := range slices.Backward(s.cleanups) {
+			err = errors.Join(err, v())
 		}
 		err = errors.Join(err, s.Stop())
 	}()

@@ -8,6 +8,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"slices"
 	"strconv"
 	"strings"
 	"syscall"
@@ -164,9 +165,9 @@ func (s *Cluster) PIDs() (pids []int) {
 
 // Stop stops the servers in reverse order, and removes their data.
 func (s *Cluster) Stop() error {
-	for i := len(s.servers) - 1; i >= 0; i-- {
-		_ = s.servers[i].Process.Signal(syscall.SIGTERM)
-		_ = s.servers[i].Wait()
+	for _, v := range slices.Backward(s.servers) {
+		_ = v.Process.Signal(syscall.SIGTERM)
+		_ = v.Wait()
 	}
 	return os.RemoveAll(s.dir)
 }

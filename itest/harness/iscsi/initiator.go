@@ -149,7 +149,7 @@ func (s *Session) step(current, next int, keys []string) (map[string]string, err
 		return nil, fmt.Errorf("%w: status %04x", ErrLogin, status)
 	}
 	answer := map[string]string{}
-	for _, pair := range strings.Split(string(p.Data), "\x00") {
+	for pair := range strings.SplitSeq(string(p.Data), "\x00") {
 		if key, value, ok := strings.Cut(pair, "="); ok {
 			answer[key] = value
 		}

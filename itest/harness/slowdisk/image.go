@@ -95,7 +95,7 @@ func (m *image) handle(message []byte) {
 		m.reply(in.Unique, 0, encode(fuse.InitOut{Major: 7, Minor: 31, MaxBackground: maxQueued, CongestionThreshold: maxQueued,
 			MaxWrite: maxTransfer, MaxPages: maxTransfer / 4096, Flags: fuse.CAP_ASYNC_READ | fuse.CAP_ASYNC_DIO | fuse.CAP_BIG_WRITES | fuse.CAP_MAX_PAGES}))
 	case opGetattr:
-		m.reply(in.Unique, 0, encode(fuse.AttrOut{AttrValid: 1 << 30, Attr: fuse.Attr{Ino: 1, Size: capacity, Mode: unix.S_IFREG | 0o600, Nlink: 1}}))
+		m.reply(in.Unique, 0, encode(fuse.AttrOut{AttrValid: 1 << 30, Ino: 1, Size: capacity, Mode: unix.S_IFREG | 0o600, Nlink: 1}))
 	case opOpen:
 		m.reply(in.Unique, 0, encode(fuse.OpenOut{OpenFlags: fuse.FOPEN_DIRECT_IO}))
 	case opStatfs:

@@ -40,7 +40,7 @@ func ConformanceTests(ctx context.Context, expression string) (names []string, e
 	if err != nil {
 		return nil, err
 	}
-	for _, name := range strings.Fields(out) {
+	for name := range strings.FieldsSeq(out) {
 		// Names have the form FAMILY.SUITE.TEST. The other families are subsets of ALL, but some
 		// suites have families of their own.
 		if strings.Count(name, ".") == 2 && match.MatchString(name) {
@@ -121,7 +121,7 @@ func number(text string) int {
 // note records the first line that gives a reason.
 func (c *Conformance) note(verdict, test, out string) {
 	reason := tail(out, 1)
-	for _, line := range strings.Split(out, "\n") {
+	for line := range strings.SplitSeq(out, "\n") {
 		if strings.Contains(line, "[FAILED]") || strings.Contains(line, "[SKIPPED]") {
 			reason = line
 			break

@@ -73,7 +73,7 @@ type state struct {
 type Model struct{ Without Rule }
 
 // Start returns a clean volume to which both hosts are attached.
-func (m *Model) Start() state { return state{record: record{clean: true}} }
+func (m *Model) Start() state { return state{clean: true} }
 
 // Violation says what is wrong with a state.
 func (m *Model) Violation(s *state) string {

@@ -16,7 +16,7 @@ func drawFleet(t *rapid.T) Fleet {
 	f := Fleet{}
 	for i := range uint32(rapid.IntRange(3, 9).Draw(t, "servers")) {
 		host := rapid.IntRange(0, 5).Draw(t, "host")
-		f[i+1] = &Server{Place: topology.Place{Server: i + 1, Host: fmt.Sprint(host), Location: fmt.Sprintf("0.%d.%d", host%2, host%3)},
+		f[i+1] = &Server{Server: i + 1, Host: fmt.Sprint(host), Location: fmt.Sprintf("0.%d.%d", host%2, host%3),
 			Tier: rapid.Uint32Range(0, 3).Draw(t, "tier"), Active: rapid.IntRange(0, 4).Draw(t, "active") > 0, Leaving: rapid.IntRange(0, 4).Draw(t, "leaving") == 0,
 			Free: rapid.Uint64Range(0, 1000).Draw(t, "free"), Used: rapid.Uint64Range(0, 1000).Draw(t, "used"), Replicas: rapid.Uint64Range(1, 50).Draw(t, "replicas")}
 	}
@@ -137,7 +137,7 @@ func newFleet(sizes ...uint64) Fleet {
 	f := Fleet{}
 	for i, size := range sizes {
 		id := uint32(i + 1)
-		f[id] = &Server{Place: topology.Place{Server: id, Host: fmt.Sprint("h", id)}, Active: true, Free: size}
+		f[id] = &Server{Server: id, Host: fmt.Sprint("h", id), Active: true, Free: size}
 	}
 	return f
 }
@@ -217,7 +217,7 @@ func TestEveningOutEnds(t *testing.T) {
 		f := Fleet{}
 		n := rapid.IntRange(2, 7).Draw(t, "servers")
 		for i := range uint32(n) {
-			f[i+1] = &Server{Place: topology.Place{Server: i + 1, Host: fmt.Sprint("h", rapid.IntRange(0, n).Draw(t, "host"))}, Active: true,
+			f[i+1] = &Server{Server: i + 1, Host: fmt.Sprint("h", rapid.IntRange(0, n).Draw(t, "host")), Active: true,
 				Free: rapid.Uint64Range(500, 5000).Draw(t, "size")}
 		}
 		var chunks [][]uint32
@@ -286,7 +286,7 @@ func TestAChunkWithoutABetterPlaceIsNotComparedWithEveryServer(t *testing.T) {
 		allocations := func(servers uint32) float64 {
 			f := Fleet{}
 			for id := uint32(1025); id < 1025+servers; id++ {
-				f[id] = &Server{Place: topology.Place{Server: id}, Active: true, Free: 1}
+				f[id] = &Server{Server: id, Active: true, Free: 1}
 			}
 			candidates, want := f.Candidates(), placement.Want{Domain: topology.Disk, Tier: tier}
 			return testing.AllocsPerRun(10, func() { f.Better([]uint32{1025, 1026, 1027}, want, candidates, 1) })

@@ -17,7 +17,7 @@ func fleetOf(services ...time.Duration) Fleet {
 	f := Fleet{}
 	for i, ms := range services {
 		id := uint32(i + 1)
-		f[id] = &Server{Place: topology.Place{Server: id}, Active: true, Free: diskReplicas, Service: ms * time.Millisecond}
+		f[id] = &Server{Server: id, Active: true, Free: diskReplicas, Service: ms * time.Millisecond}
 	}
 	f.RateDisks()
 	return f

@@ -69,7 +69,7 @@ func (sv *survey) read(v *fsm.View, file uint64, from uint32, skip func(fsm.Chun
 		if !more(index) {
 			return false
 		}
-		s := &subject{facts: facts{goal: want}, key: fsm.ChunkKey{File: file, Index: index}, version: c.Version,
+		s := &subject{goal: want, key: fsm.ChunkKey{File: file, Index: index}, version: c.Version,
 			members: slices.Clone(c.Insync), states: map[uint32]*packpb.ReplicaState{}, settled: len(c.Syncing) == 0}
 		s.recorded, s.closed, s.blocks = v.Packs().Of(s.key), f.Idle(), uint32(f.BlocksIn(index))
 		s.mayKeep = v.Level() >= fsm.ParityLevel

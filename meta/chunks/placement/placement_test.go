@@ -21,7 +21,7 @@ func place(server uint32, host string) topology.Place {
 func anyServers(t *rapid.T) (all []Candidate) {
 	for i := range rapid.IntRange(0, 12).Draw(t, "servers") {
 		host := rapid.IntRange(0, 4).Draw(t, "host")
-		all = append(all, Candidate{Place: topology.Place{Server: uint32(i + 1), Host: fmt.Sprint(host), Location: fmt.Sprintf("0.%d.%d", host%2, host%3)},
+		all = append(all, Candidate{Server: uint32(i + 1), Host: fmt.Sprint(host), Location: fmt.Sprintf("0.%d.%d", host%2, host%3),
 			Tier: rapid.Uint32Range(0, fsm.Tiers-1).Draw(t, "tier"), Free: rapid.Uint64Range(0, 5).Draw(t, "free")})
 	}
 	return all

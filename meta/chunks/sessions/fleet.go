@@ -5,7 +5,6 @@ import (
 
 	"pstorage/meta/chunks/balance"
 	"pstorage/meta/chunks/placement"
-	"pstorage/meta/chunks/topology"
 	"pstorage/meta/config"
 	"pstorage/meta/fsm"
 	"pstorage/meta/metapb"
@@ -33,7 +32,7 @@ const (
 func (r *Registry) Fleet(v *fsm.View, settings config.Settings) balance.Fleet {
 	out := balance.Fleet{}
 	for _, known := range v.Servers() {
-		s := &balance.Server{Place: topology.Place{Server: known.Id, Host: known.Host, Location: known.Location}, Tier: known.Tier,
+		s := &balance.Server{Server: known.Id, Host: known.Host, Location: known.Location, Tier: known.Tier,
 			Leaving: known.Releasing || known.Dropped}
 		out[known.Id] = s
 		session := r.Get(known.Id)

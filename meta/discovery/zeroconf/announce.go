@@ -131,7 +131,7 @@ func (a *Announcement) serve() {
 	buffer := make([]byte, maxPacket)
 	for told := 0; ; {
 		if told < announcements && time.Since(a.sent) >= pause {
-			a.tell(&dns.Msg{MsgHdr: dns.MsgHdr{Response: true, Authoritative: true}, Answer: a.server.records()})
+			a.tell(&dns.Msg{Response: true, Authoritative: true, Answer: a.server.records()})
 			told++
 		}
 		var until time.Time

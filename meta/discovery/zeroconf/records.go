@@ -84,7 +84,7 @@ func (s Server) answer(question *dns.Msg) *dns.Msg {
 	if question.Response || question.Opcode != dns.OpcodeQuery {
 		return nil
 	}
-	reply := &dns.Msg{MsgHdr: dns.MsgHdr{Response: true, Authoritative: true}, Compress: true}
+	reply := &dns.Msg{Response: true, Authoritative: true, Compress: true}
 	all := append(s.records(), &dns.PTR{Hdr: header(typesName, dns.TypePTR, 0, otherTTL), Ptr: serviceName})
 	for _, r := range all {
 		if asked(question.Question, r.Header()) && !known(question.Answer, r) {
@@ -135,5 +135,5 @@ func (s Server) goodbye() *dns.Msg {
 	for _, r := range all {
 		r.Header().Ttl = 0
 	}
-	return &dns.Msg{MsgHdr: dns.MsgHdr{Response: true, Authoritative: true}, Answer: all}
+	return &dns.Msg{Response: true, Authoritative: true, Answer: all}
 }

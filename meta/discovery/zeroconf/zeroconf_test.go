@@ -91,7 +91,7 @@ func TestLoopbackIsNotAnnounced(t *testing.T) {
 func TestWhatIsKeptOfAnswersIsBounded(t *testing.T) {
 	var received answers
 	for i := range 10 {
-		reply := &dns.Msg{MsgHdr: dns.MsgHdr{Response: true}}
+		reply := &dns.Msg{Response: true}
 		for j := range maxRecords / 4 {
 			reply.Answer = append(reply.Answer, &dns.PTR{Hdr: header(serviceName, dns.TypePTR, 0, 1), Ptr: fmt.Sprintf("%d-%d.", i, j)})
 		}

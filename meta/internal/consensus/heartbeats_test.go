@@ -22,7 +22,7 @@ func TestAHeartbeatDoesNotChangeTheTermUnderTheMainLoop(t *testing.T) {
 		old.raft.Apply(anEntry(t), time.Second)
 		synctest.Wait()
 		heartbeat := &raft.AppendEntriesRequest{Term: term + 1,
-			RPCHeader: raft.RPCHeader{ProtocolVersion: raft.ProtocolVersionMax, ID: []byte(other.ID), Addr: []byte(other.Transport.LocalAddr())}}
+			ProtocolVersion: raft.ProtocolVersionMax, ID: []byte(other.ID), Addr: []byte(other.Transport.LocalAddr())}
 		var response raft.AppendEntriesResponse
 		answered := make(chan error, 1)
 		go func() {

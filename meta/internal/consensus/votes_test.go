@@ -223,7 +223,7 @@ func TestALeaderTakesTheTermOfAServerThatRefusesIt(t *testing.T) {
 		g := newRaftTransport(ahead{own, later}, NewVoteFloor(nil, nil))
 		defer g.Close()
 		requests := g.Consumer()
-		in := &raft.AppendEntriesRequest{RPCHeader: raft.RPCHeader{ID: []byte("1")}, Term: 22}
+		in := &raft.AppendEntriesRequest{ID: []byte("1"), Term: 22}
 		if err := g.AppendEntries("2", "other", in, &raft.AppendEntriesResponse{}); err != nil {
 			t.Fatal(err)
 		}

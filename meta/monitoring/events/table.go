@@ -149,5 +149,5 @@ func KindOf(code string) Kind {
 	if k, known := byCode[code]; known {
 		return k
 	}
-	return Kind{Code: code, System: Metadata, Severity: Warning, Event: catalog.Event{Ended: "the condition has cleared"}}
+	return Kind{Code: code, System: Metadata, Severity: Warning, Ended: "the condition has cleared"}
 }

@@ -10,7 +10,6 @@ import (
 
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
-	"google.golang.org/protobuf/proto"
 
 	"pstorage/internal/retry"
 	"pstorage/meta/fsm"
@@ -146,7 +145,7 @@ func (s *Service) Drain(ctx context.Context, in *hapb.DrainRequest) (*hapb.Node,
 		s.mu.Unlock()
 	}
 	if err == nil {
-		err = s.commit(ctx, &fsmpb.Command{Command: &fsmpb.Command_SetServingNode{SetServingNode: &fsmpb.SetServingNode{Id: id, Drained: proto.Bool(!in.Undo)}}})
+		err = s.commit(ctx, &fsmpb.Command{Command: &fsmpb.Command_SetServingNode{SetServingNode: &fsmpb.SetServingNode{Id: id, Drained: new(!in.Undo)}}})
 	}
 	if err != nil {
 		return nil, leader.Status(err)

@@ -98,7 +98,7 @@ func takeInventory(v *fsm.View) *inventory {
 
 // host returns the host of a record, which names a certificate, a label, or both.
 func (inv *inventory) host(v *fsm.View, node []byte, label string) *host {
-	h := &host{hostKey: hostKey{label: label}}
+	h := &host{label: label}
 	if n := v.CertifiedNode(node); n != nil {
 		h.hostKey, h.joined = hostKey{string(n.Id), n.Machine}, n.Joined
 	} else if known := inv.byLabel[label]; known != nil {

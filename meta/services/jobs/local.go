@@ -31,7 +31,7 @@ func (d *Dispatcher) NeedsLastResort(kind, key string) bool {
 // ListLocal lists a job as running in the leader until end is called. progress must not block.
 func (d *Dispatcher) ListLocal(kind string, j Job, progress func() (done, total int64)) (end func()) {
 	local := &localJob{id: jobID{kind, j.Key}, progress: progress,
-		attempts: attempts{Status: Status{Running: true, Host: localHost}, title: j.Title, started: time.Now()}}
+		Running: true, Host: localHost, title: j.Title, started: time.Now()}
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	d.local[local.id] = local

@@ -29,7 +29,7 @@ type stalledLeader struct {
 func (l *stalledLeader) View(read func(*fsm.View) error) error { return l.machine.View(read) }
 
 func (l *stalledLeader) Measure(context.Context, *metapb.Client, liveness.Query) (*liveness.Map, error) {
-	return &liveness.Map{Usage: liveness.Usage{Live: 1 << 20, Dead: 1 << 20}}, nil
+	return &liveness.Map{Live: 1 << 20, Dead: 1 << 20}, nil
 }
 
 func (l *stalledLeader) CheckCopySpace(*fsm.View, *fsm.Copy) error {

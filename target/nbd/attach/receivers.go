@@ -46,7 +46,7 @@ func isEmpty(socket int) bool {
 // comes last, so that it cannot block the rescuer before their receivers have ended.
 func (k *supervisor) connectSerially(ctx context.Context) error {
 	k.log.Info("the kernel is slow to start its receivers; adding the connections one at a time")
-	if err := k.Disconnect(ctx, Status{Record: Record{Volume: k.want.Volume, Index: k.index, Device: k.devicePath(k.index)}}); err != nil {
+	if err := k.Disconnect(ctx, Status{Volume: k.want.Volume, Index: k.index, Device: k.devicePath(k.index)}); err != nil {
 		return err
 	}
 	k.conns.close()
