@@ -47,8 +47,9 @@ func TestTheCSIControllerPassesCSISanity(t *testing.T) {
 	})
 	result, err := csi.RunSanity(t.Context(), program, dir, driver, driver, "-ginkgo.skip", "Node Service")
 	must(t, err)
-	// The skipped tests need topology or a limit of volumes per node, or are disabled in csi-sanity.
-	if result.Passed != 73 || len(result.Skipped) != 3 {
+	// The skipped tests need topology, ControllerGetNodeInfo or a limit of volumes per node, or are
+	// disabled in csi-sanity.
+	if result.Passed != 73 || len(result.Skipped) != 7 {
 		t.Errorf("%d tests passed, and these were skipped:\n%s", result.Passed, strings.Join(result.Skipped, "\n"))
 	}
 }
