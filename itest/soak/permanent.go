@@ -88,7 +88,8 @@ func (s *site) awaitOnlyFaults(ctx context.Context) error {
 			return err
 		}
 		for _, c := range state.Conditions {
-			if !slices.Contains(faultConditions, c.Condition) {
+			atDeadHost := func(h *host) bool { return !h.up && strings.Contains(c.Summary, " at "+h.net.Address()+":") }
+			if !slices.Contains(faultConditions, c.Condition) && (c.Condition != "service-down" || !slices.ContainsFunc(s.hosts, atDeadHost)) {
 				return fmt.Errorf("the condition %s has not cleared: %s", c.Condition, c.Summary)
 			}
 		}
