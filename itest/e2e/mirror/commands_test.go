@@ -64,6 +64,17 @@ func (p *process) expect(line, pattern string) string {
 	return out
 }
 
+// await repeats a command until it succeeds and prints the text.
+func (p *process) await(line, text string) {
+	p.t.Helper()
+	eventually.Succeeds(p.t, time.Minute, func() error {
+		if out, err := p.Run(p.t.Context(), "", strings.Fields(line)...); err != nil || !strings.Contains(out, text) {
+			return fmt.Errorf("%s: got %v, want %q:\n%s", line, err, text, out)
+		}
+		return nil
+	})
+}
+
 func (p *process) status() (m views.Mirror) {
 	if err := json.Unmarshal([]byte(p.expect("mirror status shop --json", "")), &m); err != nil {
 		p.t.Fatal(err)
@@ -138,10 +149,5 @@ func TestFailoverAndFailbackByCommands(t *testing.T) {
 	if sent, err := east.Metric(t.Context(), "pstorage_mds_mirror_sent_bytes_total"); err != nil || sent < 2*mib {
 		t.Errorf("the metric counts %v bytes: %v", sent, err)
 	}
-	eventually.Succeeds(t, time.Minute, func() error {
-		if out, err := west.Run(t.Context(), "", "get-event"); err != nil || !strings.Contains(out, "forcibly promoted") {
-			return fmt.Errorf("no event (%v):\n%s", err, out)
-		}
-		return nil
-	})
+	west.await("get-event", "forcibly promoted")
 }

@@ -4,14 +4,11 @@ package mirror
 
 import (
 	"errors"
-	"fmt"
 	"net/url"
 	"strings"
 	"testing"
-	"time"
 
 	"pstorage/blockstore/blocktest"
-	"pstorage/itest/harness/eventually"
 	"pstorage/itest/harness/iscsi"
 )
 
@@ -60,10 +57,5 @@ func TestAForcedPromotionRefusesTheSessionsOfTheOtherSite(t *testing.T) {
 	if east.login("survivor", true) {
 		t.Error("a session of the lost site has continued")
 	}
-	eventually.Succeeds(t, time.Minute, func() error { // the refusal does not wait for its record
-		if out, err := east.Run(t.Context(), "", "stat"); err != nil || !strings.Contains(out, "survivor") {
-			return fmt.Errorf("the refused initiator is not reported (%v):\n%s", err, out)
-		}
-		return nil
-	})
+	east.await("stat", "survivor") // the refusal does not wait for its record
 }
