@@ -11,7 +11,7 @@ DATA       ?= .data
 SEEDS      ?= 20
 FUZZTIME   ?= 10s
 STATICCHECK ?= honnef.co/go/tools/cmd/staticcheck@v0.8.2
-NFPM       ?= v2.49.2
+NFPM       ?= v2.49.1
 PACKAGES   ?= bin
 PROGRAM    := bin/pstorage
 
