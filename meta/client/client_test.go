@@ -466,16 +466,34 @@ func TestTheServersAreLearnedByAStreamToo(t *testing.T) {
 	}
 }
 
+// lateTimer has a deadline, but never ends, like a context whose timer has not run yet.
+type lateTimer struct {
+	context.Context
+	deadline time.Time
+}
+
+func (c lateTimer) Deadline() (time.Time, bool) { return c.deadline, true }
+
+// The gRPC server resets a stream at its deadline, which can precede the client's own timer.
 func TestACallWhoseTimeIsUpLeavesTheServerThatDidNotAnswer(t *testing.T) {
-	silent, leader := stopped(t), serve(t, always(nil))
-	c, _ := newClient(t, silent.address, leader.address)
-	short, cancel := context.WithTimeout(t.Context(), 50*time.Millisecond)
-	defer cancel()
-	if _, err := c.Status(short, &metapb.StatusRequest{}); err == nil {
-		t.Fatal("a server that hangs has answered")
-	}
-	if r, err := c.Status(t.Context(), &metapb.StatusRequest{}); err != nil || r.Cluster != leader.address {
-		t.Errorf("%v, %v", r, err)
+	for _, first := range []string{"client", "server"} {
+		silent, leader := stopped(t), serve(t, always(nil))
+		c, ctx := newClient(t, silent.address, leader.address)
+		deadline := time.Now().Add(50 * time.Millisecond)
+		short, cancel := context.WithDeadline(ctx, deadline)
+		defer cancel()
+		if first == "server" {
+			short = lateTimer{ctx, deadline}
+		}
+		if _, err := c.Status(short, &metapb.StatusRequest{}); err == nil {
+			t.Fatal("a server that hangs has answered")
+		}
+		if next := c.Leader(); next != leader.address {
+			t.Fatalf("after a timeout at the %s, the next call begins at the same server", first)
+		}
+		if r, err := c.Status(ctx, &metapb.StatusRequest{}); err != nil || r.Cluster != leader.address {
+			t.Errorf("%v, %v", r, err)
+		}
 	}
 }
 

@@ -58,7 +58,8 @@ func (c *Client) repeat(ctx context.Context, call func(context.Context, *grpc.Cl
 			c.answeredBy(address)
 			return nil
 		default:
-			if ctx.Err() != nil {
+			// The server's gRPC transport can report the deadline before the context has ended.
+			if ctx.Err() != nil || status.Code(err) == codes.DeadlineExceeded && !answered(err) {
 				c.missed(address, "") // the server may never answer, so the next call begins elsewhere
 			}
 			return err
