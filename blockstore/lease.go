@@ -82,6 +82,9 @@ func (c *Client) renew() {
 		v.writeCache.report(h)
 		req.Held = append(req.Held, h)
 	}
+	if len(held) > 0 {
+		req.Unreachable = c.unreachable()
+	}
 	c.describe(req, held)
 	// A client that has connections, or accepts them, must know how they are protected.
 	if len(req.Held) == 0 && c.guard.Mark() == 0 && req.ForwardAddress == "" && activity.Idle(req.Io) {

@@ -34,6 +34,7 @@ type link struct {
 	progressed    atomic.Bool   // a reply has shown, since the last check, that the server's disk works
 	unresponsive  atomic.Bool   // dead because it left calls without an answer in several sessions
 	absent        atomic.Bool   // the last dial has failed, so no call can wait for the server
+	failures      atomic.Int64  // consecutive dials or probes that have failed
 	regained      atomic.Bool   // the session follows an outage of the network path
 	redial        chan struct{} // asks for a dial now
 	shortSessions int           // consecutive sessions that ended soon, or in silence
@@ -101,11 +102,13 @@ func (l *link) giveUp() {
 	}
 }
 
-func (l *link) hasAddress() bool {
+func (l *link) address() string {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	return l.addr != ""
+	return l.addr
 }
+
+func (l *link) hasAddress() bool { return l.address() != "" }
 
 // retry has a dead server dialled now.
 func (l *link) retry() {
@@ -115,20 +118,23 @@ func (l *link) retry() {
 // run keeps the link connected until the client closes.
 func (l *link) run(ctx context.Context) {
 	cluster, wait := l.awaitClusterID(ctx), time.Duration(0)
-	for failures := 0; ctx.Err() == nil; {
+	for ctx.Err() == nil {
 		s, err := l.dial(ctx, cluster)
 		l.absent.Store(err != nil)
 		if err == nil && l.wasSilent {
 			err = s.probe(ctx)
 		}
 		if err != nil {
+			if l.failures.Add(1) == 1 {
+				l.c.renewSoon() // recovery reacts to the drop at once, and should know of the path by then
+			}
 			if l.become(linkDead) && ctx.Err() == nil {
 				l.c.log.Warn("chunk server unreachable", "server", l.id, "error", err)
 			}
-			wait, failures = redialInterval, failures+1
+			wait = redialInterval
 		} else {
-			l.regained.Store(failures >= outageDials)
-			wait, failures = l.use(ctx, s), 0
+			l.regained.Store(l.failures.Swap(0) >= outageDials)
+			wait = l.use(ctx, s)
 		}
 		l.pause(ctx, wait)
 	}
@@ -167,9 +173,7 @@ func (l *link) pause(ctx context.Context, wait time.Duration) {
 func (l *link) dial(ctx context.Context, cluster [16]byte) (*session, error) {
 	ctx, cancel := context.WithTimeout(ctx, redialTimeout)
 	defer cancel()
-	l.mu.Lock()
-	addr := l.addr
-	l.mu.Unlock()
+	addr := l.address()
 	if addr == "" {
 		return nil, errNoAddress
 	}

@@ -69,3 +69,16 @@ func (c *Client) regained() (servers []uint32) {
 	slices.Sort(servers)
 	return servers
 }
+
+// unreachable returns the servers for RenewRequest.Unreachable.
+func (c *Client) unreachable() map[uint32]string {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	servers := map[uint32]string{}
+	for id, l := range c.links {
+		if l.failures.Load() > 0 {
+			servers[id] = l.address()
+		}
+	}
+	return servers
+}

@@ -56,6 +56,26 @@ func TestARepairedPathIsReportedOnceItHasLasted(t *testing.T) {
 	})
 }
 
+func TestABrokenPathIsReportedUntilItIsRepaired(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		k := newCluster(3, testSize, 3, 2)
+		v := k.written(t, OpenOptions{})
+		defer k.end(v)
+		s := k.servers[1]
+		s.set(func() { s.narrow = true })
+		submit(v, blocktest.Write(0, make([]byte, 4096))).within(time.Minute)
+		v.c.linked(s.id).reconsider()
+		if got := v.c.unreachable(); len(got) != 1 || got[s.id] == "" {
+			t.Errorf("the client reports the servers %v", got)
+		}
+		s.set(func() { s.narrow = false })
+		time.Sleep(2 * redialInterval)
+		if got := v.c.unreachable(); len(got) > 0 {
+			t.Errorf("after the repair, the client reports the servers %v", got)
+		}
+	})
+}
+
 // A path that passes only small packets lets sessions start, pings pass, and the server talk to the
 // metadata servers. Each time the server is used again, writes would wait as long for it.
 func TestAServerThatOnlySmallPacketsReachHoldsUpWritersForLongOnlyOnce(t *testing.T) {

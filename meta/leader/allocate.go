@@ -189,7 +189,8 @@ func (l *Leader) awaitsServersIn(v *fsm.View) bool {
 func (a *allocation) pick() map[uint32][]uint32 {
 	set := a.leader.Settings()
 	all, reserve := a.leader.sessions.Candidates(set)
-	all, domain := allocationCandidates(all, reserve, a.file.Policy, set.StrictFailureDomain)
+	all, unreachable := a.leader.sessions.Paths.Broken(a.file.Node.Holder.GetId()).Split(all)
+	all, domain := allocationCandidates(all, slices.Concat(reserve, unreachable), a.file.Policy, set.StrictFailureDomain)
 	all = slices.DeleteFunc(all, func(c placement.Candidate) bool { return a.failed[c.Server] })
 	a.places, a.domain = max(a.places, placement.Places(all, domain)), domain
 	for _, c := range all {

@@ -105,6 +105,9 @@ func (l *Leader) open(ctx context.Context, in *metapb.OpenRequest, judge func(*f
 	if err != nil {
 		return nil, Status(err)
 	}
+	if l.sessions.Paths.Pending(in.Client.Id) { // a new holder may have tried no server yet
+		l.sessions.Paths.Report(in.Client, nil)
+	}
 	l.recovery.Interrupt(g.Ended)
 	wait, cancel := context.WithTimeout(ctx, bumpWait)
 	defer cancel()
@@ -210,7 +213,10 @@ func (l *Leader) Renew(ctx context.Context, in *metapb.RenewRequest) (*metapb.Re
 	if err != nil {
 		return nil, Status(err)
 	}
-	if l.leases.renew(mine) { // a grant is under way; the client asks again before its lease ends
+	if len(mine) > 0 { // before the verification, because a drop may be on its way
+		l.sessions.Paths.Report(in.Client, in.Unreachable)
+	}
+	if l.leases.renew(mine) {                          // a grant is under way; the client asks again before its lease ends
 		return nil, Status(ErrNotYet)
 	}
 	if err := l.Verify(ctx); err != nil {

@@ -3381,11 +3381,12 @@ type RenewRequest struct {
 	state          protoimpl.MessageState `protogen:"open.v1"`
 	Client         *Client                `protobuf:"bytes,1,opt,name=client,proto3" json:"client,omitempty"`
 	Held           []*Held                `protobuf:"bytes,2,rep,name=held,proto3" json:"held,omitempty"`
-	Protection     *uint64                `protobuf:"varint,70,opt,name=protection,proto3,oneof" json:"protection,omitempty"`                         // the mark of the Protection that the client goes by; 0: none; absent: it knows of none
-	Io             *IO                    `protobuf:"bytes,90,opt,name=io,proto3" json:"io,omitempty"`                                                // of the client as a whole, with what it reads without a lease; absent: it measures nothing
-	ForwardAddress string                 `protobuf:"bytes,320,opt,name=forward_address,json=forwardAddress,proto3" json:"forward_address,omitempty"` // HOST:PORT at which it accepts forwarded requests
-	Forwarded      []*Forwarded           `protobuf:"bytes,321,rep,name=forwarded,proto3" json:"forwarded,omitempty"`                                 // files for which it still forwards requests; such a call renews and reports nothing else
-	Regained       []uint32               `protobuf:"varint,895,rep,packed,name=regained,proto3" json:"regained,omitempty"`                           // chunk servers that it could not reach, and has lately reached without interruption
+	Protection     *uint64                `protobuf:"varint,70,opt,name=protection,proto3,oneof" json:"protection,omitempty"`                                                                        // the mark of the Protection that the client goes by; 0: none; absent: it knows of none
+	Io             *IO                    `protobuf:"bytes,90,opt,name=io,proto3" json:"io,omitempty"`                                                                                               // of the client as a whole, with what it reads without a lease; absent: it measures nothing
+	ForwardAddress string                 `protobuf:"bytes,320,opt,name=forward_address,json=forwardAddress,proto3" json:"forward_address,omitempty"`                                                // HOST:PORT at which it accepts forwarded requests
+	Forwarded      []*Forwarded           `protobuf:"bytes,321,rep,name=forwarded,proto3" json:"forwarded,omitempty"`                                                                                // files for which it still forwards requests; such a call renews and reports nothing else
+	Regained       []uint32               `protobuf:"varint,895,rep,packed,name=regained,proto3" json:"regained,omitempty"`                                                                          // chunk servers that it could not reach, and has lately reached without interruption
+	Unreachable    map[uint32]string      `protobuf:"bytes,896,rep,name=unreachable,proto3" json:"unreachable,omitempty" protobuf_key:"varint,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"` // chunk servers whose last dial or test transfer failed, with the address that was tried
 	unknownFields  protoimpl.UnknownFields
 	sizeCache      protoimpl.SizeCache
 }
@@ -3465,6 +3466,13 @@ func (x *RenewRequest) GetForwarded() []*Forwarded {
 func (x *RenewRequest) GetRegained() []uint32 {
 	if x != nil {
 		return x.Regained
+	}
+	return nil
+}
+
+func (x *RenewRequest) GetUnreachable() map[uint32]string {
+	if x != nil {
+		return x.Unreachable
 	}
 	return nil
 }
@@ -15109,7 +15117,7 @@ const file_meta_metapb_meta_proto_rawDesc = "" +
 	"\f_attachmentsB\x0e\n" +
 	"\f_write_cacheB\n" +
 	"\n" +
-	"\b_promise\"\xc9\x02\n" +
+	"\b_promise\"\xdd\x03\n" +
 	"\fRenewRequest\x120\n" +
 	"\x06client\x18\x01 \x01(\v2\x18.pstorage.meta.v1.ClientR\x06client\x12*\n" +
 	"\x04held\x18\x02 \x03(\v2\x16.pstorage.meta.v1.HeldR\x04held\x12#\n" +
@@ -15119,7 +15127,11 @@ const file_meta_metapb_meta_proto_rawDesc = "" +
 	"\x02io\x18Z \x01(\v2\x14.pstorage.meta.v1.IOR\x02io\x12(\n" +
 	"\x0fforward_address\x18\xc0\x02 \x01(\tR\x0eforwardAddress\x12:\n" +
 	"\tforwarded\x18\xc1\x02 \x03(\v2\x1b.pstorage.meta.v1.ForwardedR\tforwarded\x12\x1b\n" +
-	"\bregained\x18\xff\x06 \x03(\rR\bregainedB\r\n" +
+	"\bregained\x18\xff\x06 \x03(\rR\bregained\x12R\n" +
+	"\vunreachable\x18\x80\a \x03(\v2/.pstorage.meta.v1.RenewRequest.UnreachableEntryR\vunreachable\x1a>\n" +
+	"\x10UnreachableEntry\x12\x10\n" +
+	"\x03key\x18\x01 \x01(\rR\x03key\x12\x14\n" +
+	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01B\r\n" +
 	"\v_protection\"\xb2\x02\n" +
 	"\n" +
 	"RenewReply\x12\x19\n" +
@@ -16194,7 +16206,7 @@ func file_meta_metapb_meta_proto_rawDescGZIP() []byte {
 }
 
 var file_meta_metapb_meta_proto_enumTypes = make([]protoimpl.EnumInfo, 5)
-var file_meta_metapb_meta_proto_msgTypes = make([]protoimpl.MessageInfo, 193)
+var file_meta_metapb_meta_proto_msgTypes = make([]protoimpl.MessageInfo, 194)
 var file_meta_metapb_meta_proto_goTypes = []any{
 	(FileInfo_CacheState)(0),         // 0: pstorage.meta.v1.FileInfo.CacheState
 	(Server_State)(0),                // 1: pstorage.meta.v1.Server.State
@@ -16387,29 +16399,30 @@ var file_meta_metapb_meta_proto_goTypes = []any{
 	nil,                              // 188: pstorage.meta.v1.FileInfo.LabelsEntry
 	nil,                              // 189: pstorage.meta.v1.CreateRequest.LabelsEntry
 	nil,                              // 190: pstorage.meta.v1.SetLabelsRequest.SetEntry
-	nil,                              // 191: pstorage.meta.v1.Snapshot.LabelsEntry
-	nil,                              // 192: pstorage.meta.v1.SnapshotRequest.LabelsEntry
-	nil,                              // 193: pstorage.meta.v1.CloneRequest.LabelsEntry
-	nil,                              // 194: pstorage.meta.v1.StatusReply.ConfigEntry
-	nil,                              // 195: pstorage.meta.v1.SetConfigRequest.SetEntry
-	nil,                              // 196: pstorage.meta.v1.SetConfigReply.ConfigEntry
-	nil,                              // 197: pstorage.meta.v1.SetConfigReply.NotesEntry
-	(*Sharing)(nil),                  // 198: pstorage.meta.v1.Sharing
-	(*packpb.Status)(nil),            // 199: pstorage.pack.v1.Status
-	(packpb.Check)(0),                // 200: pstorage.pack.v1.Check
-	(*Disk)(nil),                     // 201: pstorage.meta.v1.Disk
-	(*Event)(nil),                    // 202: pstorage.meta.v1.Event
-	(*License)(nil),                  // 203: pstorage.meta.v1.License
-	(*FileRecord)(nil),               // 204: pstorage.meta.v1.FileRecord
-	(*packpb.Identity)(nil),          // 205: pstorage.pack.v1.Identity
-	(*scrubpb.Examine)(nil),          // 206: pstorage.scrub.v1.Examine
-	(*scrubpb.Rewrite)(nil),          // 207: pstorage.scrub.v1.Rewrite
-	(*packpb.Order)(nil),             // 208: pstorage.pack.v1.Order
-	(*scrubpb.Examined)(nil),         // 209: pstorage.scrub.v1.Examined
-	(*packpb.Outcome)(nil),           // 210: pstorage.pack.v1.Outcome
-	(*packpb.GetPackRequest)(nil),    // 211: pstorage.pack.v1.GetPackRequest
-	(*packpb.RecoverRequest)(nil),    // 212: pstorage.pack.v1.RecoverRequest
-	(*packpb.Located)(nil),           // 213: pstorage.pack.v1.Located
+	nil,                              // 191: pstorage.meta.v1.RenewRequest.UnreachableEntry
+	nil,                              // 192: pstorage.meta.v1.Snapshot.LabelsEntry
+	nil,                              // 193: pstorage.meta.v1.SnapshotRequest.LabelsEntry
+	nil,                              // 194: pstorage.meta.v1.CloneRequest.LabelsEntry
+	nil,                              // 195: pstorage.meta.v1.StatusReply.ConfigEntry
+	nil,                              // 196: pstorage.meta.v1.SetConfigRequest.SetEntry
+	nil,                              // 197: pstorage.meta.v1.SetConfigReply.ConfigEntry
+	nil,                              // 198: pstorage.meta.v1.SetConfigReply.NotesEntry
+	(*Sharing)(nil),                  // 199: pstorage.meta.v1.Sharing
+	(*packpb.Status)(nil),            // 200: pstorage.pack.v1.Status
+	(packpb.Check)(0),                // 201: pstorage.pack.v1.Check
+	(*Disk)(nil),                     // 202: pstorage.meta.v1.Disk
+	(*Event)(nil),                    // 203: pstorage.meta.v1.Event
+	(*License)(nil),                  // 204: pstorage.meta.v1.License
+	(*FileRecord)(nil),               // 205: pstorage.meta.v1.FileRecord
+	(*packpb.Identity)(nil),          // 206: pstorage.pack.v1.Identity
+	(*scrubpb.Examine)(nil),          // 207: pstorage.scrub.v1.Examine
+	(*scrubpb.Rewrite)(nil),          // 208: pstorage.scrub.v1.Rewrite
+	(*packpb.Order)(nil),             // 209: pstorage.pack.v1.Order
+	(*scrubpb.Examined)(nil),         // 210: pstorage.scrub.v1.Examined
+	(*packpb.Outcome)(nil),           // 211: pstorage.pack.v1.Outcome
+	(*packpb.GetPackRequest)(nil),    // 212: pstorage.pack.v1.GetPackRequest
+	(*packpb.RecoverRequest)(nil),    // 213: pstorage.pack.v1.RecoverRequest
+	(*packpb.Located)(nil),           // 214: pstorage.pack.v1.Located
 }
 var file_meta_metapb_meta_proto_depIdxs = []int32{
 	6,   // 0: pstorage.meta.v1.FileInfo.own:type_name -> pstorage.meta.v1.Attributes
@@ -16421,9 +16434,9 @@ var file_meta_metapb_meta_proto_depIdxs = []int32{
 	93,  // 6: pstorage.meta.v1.FileInfo.io:type_name -> pstorage.meta.v1.IO
 	106, // 7: pstorage.meta.v1.FileInfo.conditions:type_name -> pstorage.meta.v1.Condition
 	188, // 8: pstorage.meta.v1.FileInfo.labels:type_name -> pstorage.meta.v1.FileInfo.LabelsEntry
-	198, // 9: pstorage.meta.v1.FileInfo.sharing:type_name -> pstorage.meta.v1.Sharing
+	199, // 9: pstorage.meta.v1.FileInfo.sharing:type_name -> pstorage.meta.v1.Sharing
 	8,   // 10: pstorage.meta.v1.FileInfo.last_backup:type_name -> pstorage.meta.v1.LastBackup
-	199, // 11: pstorage.meta.v1.FileInfo.packing:type_name -> pstorage.pack.v1.Status
+	200, // 11: pstorage.meta.v1.FileInfo.packing:type_name -> pstorage.pack.v1.Status
 	0,   // 12: pstorage.meta.v1.FileInfo.cache_state:type_name -> pstorage.meta.v1.FileInfo.CacheState
 	11,  // 13: pstorage.meta.v1.SetScheduleRequest.schedule:type_name -> pstorage.meta.v1.Schedule
 	27,  // 14: pstorage.meta.v1.SetIncomingRequest.client:type_name -> pstorage.meta.v1.Client
@@ -16431,14 +16444,14 @@ var file_meta_metapb_meta_proto_depIdxs = []int32{
 	6,   // 16: pstorage.meta.v1.CreateRequest.attributes:type_name -> pstorage.meta.v1.Attributes
 	10,  // 17: pstorage.meta.v1.CreateRequest.incoming:type_name -> pstorage.meta.v1.Incoming
 	189, // 18: pstorage.meta.v1.CreateRequest.labels:type_name -> pstorage.meta.v1.CreateRequest.LabelsEntry
-	200, // 19: pstorage.meta.v1.CreateRequest.check:type_name -> pstorage.pack.v1.Check
+	201, // 19: pstorage.meta.v1.CreateRequest.check:type_name -> pstorage.pack.v1.Check
 	190, // 20: pstorage.meta.v1.SetLabelsRequest.set:type_name -> pstorage.meta.v1.SetLabelsRequest.SetEntry
 	7,   // 21: pstorage.meta.v1.SetLabelsReply.file:type_name -> pstorage.meta.v1.FileInfo
 	62,  // 22: pstorage.meta.v1.SetLabelsReply.snapshot:type_name -> pstorage.meta.v1.Snapshot
 	19,  // 23: pstorage.meta.v1.ListRequest.labels:type_name -> pstorage.meta.v1.LabelSelector
 	7,   // 24: pstorage.meta.v1.ListReply.files:type_name -> pstorage.meta.v1.FileInfo
 	6,   // 25: pstorage.meta.v1.SetAttributesRequest.attributes:type_name -> pstorage.meta.v1.Attributes
-	200, // 26: pstorage.meta.v1.SetAttributesRequest.check:type_name -> pstorage.pack.v1.Check
+	201, // 26: pstorage.meta.v1.SetAttributesRequest.check:type_name -> pstorage.pack.v1.Check
 	27,  // 27: pstorage.meta.v1.OpenRequest.client:type_name -> pstorage.meta.v1.Client
 	7,   // 28: pstorage.meta.v1.Route.file:type_name -> pstorage.meta.v1.FileInfo
 	32,  // 29: pstorage.meta.v1.Route.protection:type_name -> pstorage.meta.v1.Protection
@@ -16454,285 +16467,286 @@ var file_meta_metapb_meta_proto_depIdxs = []int32{
 	36,  // 39: pstorage.meta.v1.RenewRequest.held:type_name -> pstorage.meta.v1.Held
 	93,  // 40: pstorage.meta.v1.RenewRequest.io:type_name -> pstorage.meta.v1.IO
 	30,  // 41: pstorage.meta.v1.RenewRequest.forwarded:type_name -> pstorage.meta.v1.Forwarded
-	7,   // 42: pstorage.meta.v1.RenewReply.changed:type_name -> pstorage.meta.v1.FileInfo
-	32,  // 43: pstorage.meta.v1.RenewReply.protection:type_name -> pstorage.meta.v1.Protection
-	27,  // 44: pstorage.meta.v1.SettledRequest.client:type_name -> pstorage.meta.v1.Client
-	27,  // 45: pstorage.meta.v1.CloseFileRequest.client:type_name -> pstorage.meta.v1.Client
-	27,  // 46: pstorage.meta.v1.SetLengthRequest.client:type_name -> pstorage.meta.v1.Client
-	46,  // 47: pstorage.meta.v1.GetChunksReply.chunks:type_name -> pstorage.meta.v1.Chunk
-	33,  // 48: pstorage.meta.v1.GetChunksReply.servers:type_name -> pstorage.meta.v1.Server
-	7,   // 49: pstorage.meta.v1.GetChunksReply.info:type_name -> pstorage.meta.v1.FileInfo
-	32,  // 50: pstorage.meta.v1.GetChunksReply.protection:type_name -> pstorage.meta.v1.Protection
-	27,  // 51: pstorage.meta.v1.AllocateRequest.client:type_name -> pstorage.meta.v1.Client
-	46,  // 52: pstorage.meta.v1.AllocateReply.chunks:type_name -> pstorage.meta.v1.Chunk
-	33,  // 53: pstorage.meta.v1.AllocateReply.servers:type_name -> pstorage.meta.v1.Server
-	27,  // 54: pstorage.meta.v1.DropRequest.client:type_name -> pstorage.meta.v1.Client
-	46,  // 55: pstorage.meta.v1.DropReply.dropped:type_name -> pstorage.meta.v1.Chunk
-	46,  // 56: pstorage.meta.v1.DropReply.refused:type_name -> pstorage.meta.v1.Chunk
-	59,  // 57: pstorage.meta.v1.SpaceRequest.placement:type_name -> pstorage.meta.v1.PlacementQuery
-	55,  // 58: pstorage.meta.v1.SpaceRequest.claim:type_name -> pstorage.meta.v1.SpaceClaim
-	57,  // 59: pstorage.meta.v1.SpaceRequest.demand:type_name -> pstorage.meta.v1.SpaceDemand
-	61,  // 60: pstorage.meta.v1.SpaceReply.files:type_name -> pstorage.meta.v1.FileSpace
-	60,  // 61: pstorage.meta.v1.SpaceReply.placement:type_name -> pstorage.meta.v1.Placement
-	56,  // 62: pstorage.meta.v1.SpaceReply.grant:type_name -> pstorage.meta.v1.SpaceGrant
-	58,  // 63: pstorage.meta.v1.SpaceReply.estimate:type_name -> pstorage.meta.v1.SpaceEstimate
-	27,  // 64: pstorage.meta.v1.SpaceClaim.client:type_name -> pstorage.meta.v1.Client
-	59,  // 65: pstorage.meta.v1.SpaceDemand.volume:type_name -> pstorage.meta.v1.PlacementQuery
-	6,   // 66: pstorage.meta.v1.PlacementQuery.attributes:type_name -> pstorage.meta.v1.Attributes
-	191, // 67: pstorage.meta.v1.Snapshot.labels:type_name -> pstorage.meta.v1.Snapshot.LabelsEntry
-	63,  // 68: pstorage.meta.v1.Snapshot.kept_file:type_name -> pstorage.meta.v1.KeptFile
-	192, // 69: pstorage.meta.v1.SnapshotRequest.labels:type_name -> pstorage.meta.v1.SnapshotRequest.LabelsEntry
-	62,  // 70: pstorage.meta.v1.SnapshotReply.snapshots:type_name -> pstorage.meta.v1.Snapshot
-	19,  // 71: pstorage.meta.v1.ListSnapshotsRequest.labels:type_name -> pstorage.meta.v1.LabelSelector
-	69,  // 72: pstorage.meta.v1.ListSnapshotsRequest.after:type_name -> pstorage.meta.v1.SnapshotPosition
-	62,  // 73: pstorage.meta.v1.ListSnapshotsReply.snapshots:type_name -> pstorage.meta.v1.Snapshot
-	69,  // 74: pstorage.meta.v1.ListSnapshotsReply.next:type_name -> pstorage.meta.v1.SnapshotPosition
-	62,  // 75: pstorage.meta.v1.ProtectSnapshotReply.snapshot:type_name -> pstorage.meta.v1.Snapshot
-	62,  // 76: pstorage.meta.v1.OpenSnapshotReply.snapshot:type_name -> pstorage.meta.v1.Snapshot
-	7,   // 77: pstorage.meta.v1.OpenSnapshotReply.file:type_name -> pstorage.meta.v1.FileInfo
-	33,  // 78: pstorage.meta.v1.OpenSnapshotReply.servers:type_name -> pstorage.meta.v1.Server
-	76,  // 79: pstorage.meta.v1.OpenSnapshotReply.limits:type_name -> pstorage.meta.v1.ReadLimits
-	6,   // 80: pstorage.meta.v1.ReadLimits.attributes:type_name -> pstorage.meta.v1.Attributes
-	6,   // 81: pstorage.meta.v1.CloneRequest.attributes:type_name -> pstorage.meta.v1.Attributes
-	193, // 82: pstorage.meta.v1.CloneRequest.labels:type_name -> pstorage.meta.v1.CloneRequest.LabelsEntry
-	200, // 83: pstorage.meta.v1.CloneRequest.check:type_name -> pstorage.pack.v1.Check
-	27,  // 84: pstorage.meta.v1.FlattenedRequest.client:type_name -> pstorage.meta.v1.Client
-	84,  // 85: pstorage.meta.v1.ListPendingReply.deletions:type_name -> pstorage.meta.v1.PendingDeletion
-	85,  // 86: pstorage.meta.v1.ListPendingReply.consolidations:type_name -> pstorage.meta.v1.Consolidation
-	27,  // 87: pstorage.meta.v1.OrdersRequest.client:type_name -> pstorage.meta.v1.Client
-	27,  // 88: pstorage.meta.v1.HoldRequest.client:type_name -> pstorage.meta.v1.Client
-	27,  // 89: pstorage.meta.v1.SnapshotFlushedRequest.client:type_name -> pstorage.meta.v1.Client
-	93,  // 90: pstorage.meta.v1.Activity.io:type_name -> pstorage.meta.v1.IO
-	95,  // 91: pstorage.meta.v1.Activity.disk:type_name -> pstorage.meta.v1.DiskLoad
-	33,  // 92: pstorage.meta.v1.StatusReply.servers:type_name -> pstorage.meta.v1.Server
-	108, // 93: pstorage.meta.v1.StatusReply.mds:type_name -> pstorage.meta.v1.Mds
-	194, // 94: pstorage.meta.v1.StatusReply.config:type_name -> pstorage.meta.v1.StatusReply.ConfigEntry
-	35,  // 95: pstorage.meta.v1.StatusReply.scrubbing:type_name -> pstorage.meta.v1.Scrubbing
-	107, // 96: pstorage.meta.v1.StatusReply.recovery:type_name -> pstorage.meta.v1.Recovery
-	106, // 97: pstorage.meta.v1.StatusReply.conditions:type_name -> pstorage.meta.v1.Condition
-	2,   // 98: pstorage.meta.v1.StatusReply.health:type_name -> pstorage.meta.v1.Condition.Severity
-	61,  // 99: pstorage.meta.v1.StatusReply.allocatable:type_name -> pstorage.meta.v1.FileSpace
-	32,  // 100: pstorage.meta.v1.StatusReply.protection:type_name -> pstorage.meta.v1.Protection
-	105, // 101: pstorage.meta.v1.StatusReply.networks:type_name -> pstorage.meta.v1.Network
-	93,  // 102: pstorage.meta.v1.StatusReply.io:type_name -> pstorage.meta.v1.IO
-	100, // 103: pstorage.meta.v1.StatusReply.in_use:type_name -> pstorage.meta.v1.ActiveClient
-	104, // 104: pstorage.meta.v1.StatusReply.states:type_name -> pstorage.meta.v1.ChunkStates
-	102, // 105: pstorage.meta.v1.StatusReply.replication:type_name -> pstorage.meta.v1.Replication
-	201, // 106: pstorage.meta.v1.StatusReply.disks:type_name -> pstorage.meta.v1.Disk
-	103, // 107: pstorage.meta.v1.StatusReply.rooms:type_name -> pstorage.meta.v1.Room
-	202, // 108: pstorage.meta.v1.StatusReply.events:type_name -> pstorage.meta.v1.Event
-	203, // 109: pstorage.meta.v1.StatusReply.license:type_name -> pstorage.meta.v1.License
-	98,  // 110: pstorage.meta.v1.StatusReply.growth:type_name -> pstorage.meta.v1.Growth
-	99,  // 111: pstorage.meta.v1.StatusReply.rebuild_space:type_name -> pstorage.meta.v1.RebuildSpace
-	199, // 112: pstorage.meta.v1.StatusReply.packing:type_name -> pstorage.pack.v1.Status
-	93,  // 113: pstorage.meta.v1.ActiveClient.io:type_name -> pstorage.meta.v1.IO
-	101, // 114: pstorage.meta.v1.ActiveClient.volumes:type_name -> pstorage.meta.v1.ActiveVolume
-	93,  // 115: pstorage.meta.v1.ActiveVolume.io:type_name -> pstorage.meta.v1.IO
-	2,   // 116: pstorage.meta.v1.Condition.severity:type_name -> pstorage.meta.v1.Condition.Severity
-	3,   // 117: pstorage.meta.v1.Mds.state:type_name -> pstorage.meta.v1.Mds.State
-	109, // 118: pstorage.meta.v1.Mds.load:type_name -> pstorage.meta.v1.MdsLoad
-	169, // 119: pstorage.meta.v1.MembersReply.last:type_name -> pstorage.meta.v1.Position
-	109, // 120: pstorage.meta.v1.PresentMdsRequest.load:type_name -> pstorage.meta.v1.MdsLoad
-	115, // 121: pstorage.meta.v1.PresentMdsRequest.disk:type_name -> pstorage.meta.v1.DiskSpace
-	119, // 122: pstorage.meta.v1.ListNodesReply.nodes:type_name -> pstorage.meta.v1.CertifiedNode
-	153, // 123: pstorage.meta.v1.RevokeNodeReply.servers:type_name -> pstorage.meta.v1.Removal
-	126, // 124: pstorage.meta.v1.ListTokensReply.tokens:type_name -> pstorage.meta.v1.JoinToken
-	135, // 125: pstorage.meta.v1.SetExportRequest.export:type_name -> pstorage.meta.v1.Export
-	142, // 126: pstorage.meta.v1.Claims.claims:type_name -> pstorage.meta.v1.Claim
-	135, // 127: pstorage.meta.v1.ListExportsReply.exports:type_name -> pstorage.meta.v1.Export
-	195, // 128: pstorage.meta.v1.SetConfigRequest.set:type_name -> pstorage.meta.v1.SetConfigRequest.SetEntry
-	196, // 129: pstorage.meta.v1.SetConfigReply.config:type_name -> pstorage.meta.v1.SetConfigReply.ConfigEntry
-	197, // 130: pstorage.meta.v1.SetConfigReply.notes:type_name -> pstorage.meta.v1.SetConfigReply.NotesEntry
-	32,  // 131: pstorage.meta.v1.CreateServerReply.protection:type_name -> pstorage.meta.v1.Protection
-	4,   // 132: pstorage.meta.v1.RemoveServersRequest.action:type_name -> pstorage.meta.v1.RemoveServersRequest.Action
-	153, // 133: pstorage.meta.v1.RemoveServersReply.servers:type_name -> pstorage.meta.v1.Removal
-	1,   // 134: pstorage.meta.v1.Removal.state:type_name -> pstorage.meta.v1.Server.State
-	34,  // 135: pstorage.meta.v1.StartingRequest.replay:type_name -> pstorage.meta.v1.Replay
-	156, // 136: pstorage.meta.v1.StartingRequest.disk_fault:type_name -> pstorage.meta.v1.DiskFault
-	159, // 137: pstorage.meta.v1.FromServer.register:type_name -> pstorage.meta.v1.Register
-	161, // 138: pstorage.meta.v1.FromServer.inventory:type_name -> pstorage.meta.v1.InventoryPage
-	163, // 139: pstorage.meta.v1.FromServer.heartbeat:type_name -> pstorage.meta.v1.Heartbeat
-	186, // 140: pstorage.meta.v1.FromServer.result:type_name -> pstorage.meta.v1.Result
-	187, // 141: pstorage.meta.v1.FromServer.progress:type_name -> pstorage.meta.v1.Progress
-	166, // 142: pstorage.meta.v1.FromServer.bad_replicas:type_name -> pstorage.meta.v1.BadReplicas
-	164, // 143: pstorage.meta.v1.FromServer.scrubbed:type_name -> pstorage.meta.v1.Scrubbed
-	158, // 144: pstorage.meta.v1.FromServer.question:type_name -> pstorage.meta.v1.Question
-	160, // 145: pstorage.meta.v1.Register.generation:type_name -> pstorage.meta.v1.Generation
-	162, // 146: pstorage.meta.v1.InventoryPage.replicas:type_name -> pstorage.meta.v1.Replica
-	204, // 147: pstorage.meta.v1.InventoryPage.files:type_name -> pstorage.meta.v1.FileRecord
-	205, // 148: pstorage.meta.v1.Replica.pack:type_name -> pstorage.pack.v1.Identity
-	94,  // 149: pstorage.meta.v1.Heartbeat.activity:type_name -> pstorage.meta.v1.Activity
-	171, // 150: pstorage.meta.v1.Heartbeat.starved:type_name -> pstorage.meta.v1.ChunkAt
-	35,  // 151: pstorage.meta.v1.Scrubbed.total:type_name -> pstorage.meta.v1.Scrubbing
-	165, // 152: pstorage.meta.v1.Scrubbed.files:type_name -> pstorage.meta.v1.FileDates
-	170, // 153: pstorage.meta.v1.ToServer.admission:type_name -> pstorage.meta.v1.Admission
-	172, // 154: pstorage.meta.v1.ToServer.command:type_name -> pstorage.meta.v1.Command
-	168, // 155: pstorage.meta.v1.ToServer.duplicate:type_name -> pstorage.meta.v1.Duplicate
-	32,  // 156: pstorage.meta.v1.ToServer.protection:type_name -> pstorage.meta.v1.Protection
-	169, // 157: pstorage.meta.v1.ToServer.committed:type_name -> pstorage.meta.v1.Position
-	171, // 158: pstorage.meta.v1.Admission.members:type_name -> pstorage.meta.v1.ChunkAt
-	171, // 159: pstorage.meta.v1.Admission.stale:type_name -> pstorage.meta.v1.ChunkAt
-	171, // 160: pstorage.meta.v1.Admission.unknown:type_name -> pstorage.meta.v1.ChunkAt
-	173, // 161: pstorage.meta.v1.Command.prepare:type_name -> pstorage.meta.v1.Prepare
-	175, // 162: pstorage.meta.v1.Command.bump_versions:type_name -> pstorage.meta.v1.BumpVersions
-	176, // 163: pstorage.meta.v1.Command.demote:type_name -> pstorage.meta.v1.Demote
-	177, // 164: pstorage.meta.v1.Command.remove:type_name -> pstorage.meta.v1.Remove
-	178, // 165: pstorage.meta.v1.Command.pull:type_name -> pstorage.meta.v1.Pull
-	181, // 166: pstorage.meta.v1.Command.clear_unverified:type_name -> pstorage.meta.v1.ClearUnverified
-	179, // 167: pstorage.meta.v1.Command.cancel:type_name -> pstorage.meta.v1.CancelPull
-	180, // 168: pstorage.meta.v1.Command.promote:type_name -> pstorage.meta.v1.Promote
-	183, // 169: pstorage.meta.v1.Command.verify:type_name -> pstorage.meta.v1.Verify
-	184, // 170: pstorage.meta.v1.Command.mend:type_name -> pstorage.meta.v1.Mend
-	206, // 171: pstorage.meta.v1.Command.examine:type_name -> pstorage.scrub.v1.Examine
-	207, // 172: pstorage.meta.v1.Command.rewrite:type_name -> pstorage.scrub.v1.Rewrite
-	185, // 173: pstorage.meta.v1.Command.merge:type_name -> pstorage.meta.v1.Merge
-	182, // 174: pstorage.meta.v1.Command.allow_flush:type_name -> pstorage.meta.v1.AllowFlush
-	208, // 175: pstorage.meta.v1.Command.pack:type_name -> pstorage.pack.v1.Order
-	173, // 176: pstorage.meta.v1.Command.prepare_lost:type_name -> pstorage.meta.v1.Prepare
-	174, // 177: pstorage.meta.v1.Prepare.chunks:type_name -> pstorage.meta.v1.PrepareChunk
-	171, // 178: pstorage.meta.v1.BumpVersions.chunks:type_name -> pstorage.meta.v1.ChunkAt
-	171, // 179: pstorage.meta.v1.Demote.chunks:type_name -> pstorage.meta.v1.ChunkAt
-	171, // 180: pstorage.meta.v1.Remove.chunks:type_name -> pstorage.meta.v1.ChunkAt
-	171, // 181: pstorage.meta.v1.Pull.chunk:type_name -> pstorage.meta.v1.ChunkAt
-	205, // 182: pstorage.meta.v1.Pull.packs:type_name -> pstorage.pack.v1.Identity
-	171, // 183: pstorage.meta.v1.CancelPull.chunk:type_name -> pstorage.meta.v1.ChunkAt
-	171, // 184: pstorage.meta.v1.Promote.chunks:type_name -> pstorage.meta.v1.ChunkAt
-	171, // 185: pstorage.meta.v1.ClearUnverified.chunk:type_name -> pstorage.meta.v1.ChunkAt
-	171, // 186: pstorage.meta.v1.AllowFlush.lost:type_name -> pstorage.meta.v1.ChunkAt
-	171, // 187: pstorage.meta.v1.AllowFlush.intact:type_name -> pstorage.meta.v1.ChunkAt
-	171, // 188: pstorage.meta.v1.Verify.chunks:type_name -> pstorage.meta.v1.ChunkAt
-	171, // 189: pstorage.meta.v1.Mend.chunk:type_name -> pstorage.meta.v1.ChunkAt
-	209, // 190: pstorage.meta.v1.Result.examined:type_name -> pstorage.scrub.v1.Examined
-	210, // 191: pstorage.meta.v1.Result.pack:type_name -> pstorage.pack.v1.Outcome
-	16,  // 192: pstorage.meta.v1.Meta.Create:input_type -> pstorage.meta.v1.CreateRequest
-	20,  // 193: pstorage.meta.v1.Meta.Remove:input_type -> pstorage.meta.v1.RemoveRequest
-	22,  // 194: pstorage.meta.v1.Meta.List:input_type -> pstorage.meta.v1.ListRequest
-	24,  // 195: pstorage.meta.v1.Meta.Lookup:input_type -> pstorage.meta.v1.LookupRequest
-	25,  // 196: pstorage.meta.v1.Meta.SetAttributes:input_type -> pstorage.meta.v1.SetAttributesRequest
-	17,  // 197: pstorage.meta.v1.Meta.SetLabels:input_type -> pstorage.meta.v1.SetLabelsRequest
-	26,  // 198: pstorage.meta.v1.Meta.Resize:input_type -> pstorage.meta.v1.ResizeRequest
-	28,  // 199: pstorage.meta.v1.Meta.Open:input_type -> pstorage.meta.v1.OpenRequest
-	37,  // 200: pstorage.meta.v1.Meta.Renew:input_type -> pstorage.meta.v1.RenewRequest
-	39,  // 201: pstorage.meta.v1.Meta.Settled:input_type -> pstorage.meta.v1.SettledRequest
-	41,  // 202: pstorage.meta.v1.Meta.CloseFile:input_type -> pstorage.meta.v1.CloseFileRequest
-	43,  // 203: pstorage.meta.v1.Meta.SetLength:input_type -> pstorage.meta.v1.SetLengthRequest
-	44,  // 204: pstorage.meta.v1.Meta.ReadContent:input_type -> pstorage.meta.v1.ReadContentRequest
-	47,  // 205: pstorage.meta.v1.Meta.GetChunks:input_type -> pstorage.meta.v1.GetChunksRequest
-	211, // 206: pstorage.meta.v1.Meta.GetPack:input_type -> pstorage.pack.v1.GetPackRequest
-	212, // 207: pstorage.meta.v1.Meta.RecoverPacked:input_type -> pstorage.pack.v1.RecoverRequest
-	49,  // 208: pstorage.meta.v1.Meta.Allocate:input_type -> pstorage.meta.v1.AllocateRequest
-	51,  // 209: pstorage.meta.v1.Meta.Drop:input_type -> pstorage.meta.v1.DropRequest
-	53,  // 210: pstorage.meta.v1.Meta.Space:input_type -> pstorage.meta.v1.SpaceRequest
-	64,  // 211: pstorage.meta.v1.Meta.Snapshot:input_type -> pstorage.meta.v1.SnapshotRequest
-	67,  // 212: pstorage.meta.v1.Meta.ListSnapshots:input_type -> pstorage.meta.v1.ListSnapshotsRequest
-	70,  // 213: pstorage.meta.v1.Meta.DeleteSnapshot:input_type -> pstorage.meta.v1.DeleteSnapshotRequest
-	72,  // 214: pstorage.meta.v1.Meta.ProtectSnapshot:input_type -> pstorage.meta.v1.ProtectSnapshotRequest
-	74,  // 215: pstorage.meta.v1.Meta.OpenSnapshot:input_type -> pstorage.meta.v1.OpenSnapshotRequest
-	77,  // 216: pstorage.meta.v1.Meta.Clone:input_type -> pstorage.meta.v1.CloneRequest
-	77,  // 217: pstorage.meta.v1.Meta.CloneVolume:input_type -> pstorage.meta.v1.CloneRequest
-	78,  // 218: pstorage.meta.v1.Meta.SwitchSnapshot:input_type -> pstorage.meta.v1.SwitchSnapshotRequest
-	79,  // 219: pstorage.meta.v1.Meta.Flatten:input_type -> pstorage.meta.v1.FlattenRequest
-	80,  // 220: pstorage.meta.v1.Meta.Flattened:input_type -> pstorage.meta.v1.FlattenedRequest
-	82,  // 221: pstorage.meta.v1.Meta.ListPending:input_type -> pstorage.meta.v1.ListPendingRequest
-	15,  // 222: pstorage.meta.v1.Meta.SetIncoming:input_type -> pstorage.meta.v1.SetIncomingRequest
-	12,  // 223: pstorage.meta.v1.Meta.SetSchedule:input_type -> pstorage.meta.v1.SetScheduleRequest
-	14,  // 224: pstorage.meta.v1.Meta.SetQuota:input_type -> pstorage.meta.v1.SetQuotaRequest
-	87,  // 225: pstorage.meta.v1.Meta.Orders:input_type -> pstorage.meta.v1.OrdersRequest
-	89,  // 226: pstorage.meta.v1.Meta.Hold:input_type -> pstorage.meta.v1.HoldRequest
-	91,  // 227: pstorage.meta.v1.Meta.SnapshotFlushed:input_type -> pstorage.meta.v1.SnapshotFlushedRequest
-	96,  // 228: pstorage.meta.v1.Meta.Status:input_type -> pstorage.meta.v1.StatusRequest
-	136, // 229: pstorage.meta.v1.Meta.SetExport:input_type -> pstorage.meta.v1.SetExportRequest
-	137, // 230: pstorage.meta.v1.Meta.DeleteExport:input_type -> pstorage.meta.v1.DeleteExportRequest
-	145, // 231: pstorage.meta.v1.Meta.ListExports:input_type -> pstorage.meta.v1.ListExportsRequest
-	139, // 232: pstorage.meta.v1.Meta.BindNbdClient:input_type -> pstorage.meta.v1.NbdBinding
-	139, // 233: pstorage.meta.v1.Meta.UnbindNbdClient:input_type -> pstorage.meta.v1.NbdBinding
-	139, // 234: pstorage.meta.v1.Meta.UnblockNbdClient:input_type -> pstorage.meta.v1.NbdBinding
-	141, // 235: pstorage.meta.v1.Meta.ListClaims:input_type -> pstorage.meta.v1.ListClaimsRequest
-	143, // 236: pstorage.meta.v1.Meta.ClearClaims:input_type -> pstorage.meta.v1.Claims
-	147, // 237: pstorage.meta.v1.Meta.SetConfig:input_type -> pstorage.meta.v1.SetConfigRequest
-	149, // 238: pstorage.meta.v1.Meta.CreateServer:input_type -> pstorage.meta.v1.CreateServerRequest
-	110, // 239: pstorage.meta.v1.Meta.Members:input_type -> pstorage.meta.v1.MembersRequest
-	112, // 240: pstorage.meta.v1.Meta.JoinMds:input_type -> pstorage.meta.v1.JoinMdsRequest
-	114, // 241: pstorage.meta.v1.Meta.PresentMds:input_type -> pstorage.meta.v1.PresentMdsRequest
-	133, // 242: pstorage.meta.v1.Meta.RemoveMds:input_type -> pstorage.meta.v1.RemoveMdsRequest
-	117, // 243: pstorage.meta.v1.Meta.ListNodes:input_type -> pstorage.meta.v1.ListNodesRequest
-	120, // 244: pstorage.meta.v1.Meta.RevokeNode:input_type -> pstorage.meta.v1.RevokeNodeRequest
-	122, // 245: pstorage.meta.v1.Meta.CreateToken:input_type -> pstorage.meta.v1.CreateTokenRequest
-	124, // 246: pstorage.meta.v1.Meta.ListTokens:input_type -> pstorage.meta.v1.ListTokensRequest
-	127, // 247: pstorage.meta.v1.Meta.RevokeToken:input_type -> pstorage.meta.v1.RevokeTokenRequest
-	131, // 248: pstorage.meta.v1.Meta.RotateAuthority:input_type -> pstorage.meta.v1.RotateAuthorityRequest
-	129, // 249: pstorage.meta.v1.Meta.SetProtection:input_type -> pstorage.meta.v1.SetProtectionRequest
-	151, // 250: pstorage.meta.v1.Meta.RemoveServers:input_type -> pstorage.meta.v1.RemoveServersRequest
-	157, // 251: pstorage.meta.v1.ChunkServers.Attach:input_type -> pstorage.meta.v1.FromServer
-	211, // 252: pstorage.meta.v1.ChunkServers.LocatePack:input_type -> pstorage.pack.v1.GetPackRequest
-	154, // 253: pstorage.meta.v1.ChunkServers.Starting:input_type -> pstorage.meta.v1.StartingRequest
-	7,   // 254: pstorage.meta.v1.Meta.Create:output_type -> pstorage.meta.v1.FileInfo
-	21,  // 255: pstorage.meta.v1.Meta.Remove:output_type -> pstorage.meta.v1.RemoveReply
-	23,  // 256: pstorage.meta.v1.Meta.List:output_type -> pstorage.meta.v1.ListReply
-	7,   // 257: pstorage.meta.v1.Meta.Lookup:output_type -> pstorage.meta.v1.FileInfo
-	7,   // 258: pstorage.meta.v1.Meta.SetAttributes:output_type -> pstorage.meta.v1.FileInfo
-	18,  // 259: pstorage.meta.v1.Meta.SetLabels:output_type -> pstorage.meta.v1.SetLabelsReply
-	7,   // 260: pstorage.meta.v1.Meta.Resize:output_type -> pstorage.meta.v1.FileInfo
-	31,  // 261: pstorage.meta.v1.Meta.Open:output_type -> pstorage.meta.v1.OpenReply
-	38,  // 262: pstorage.meta.v1.Meta.Renew:output_type -> pstorage.meta.v1.RenewReply
-	40,  // 263: pstorage.meta.v1.Meta.Settled:output_type -> pstorage.meta.v1.SettledReply
-	42,  // 264: pstorage.meta.v1.Meta.CloseFile:output_type -> pstorage.meta.v1.CloseFileReply
-	7,   // 265: pstorage.meta.v1.Meta.SetLength:output_type -> pstorage.meta.v1.FileInfo
-	45,  // 266: pstorage.meta.v1.Meta.ReadContent:output_type -> pstorage.meta.v1.ReadContentReply
-	48,  // 267: pstorage.meta.v1.Meta.GetChunks:output_type -> pstorage.meta.v1.GetChunksReply
-	213, // 268: pstorage.meta.v1.Meta.GetPack:output_type -> pstorage.pack.v1.Located
-	7,   // 269: pstorage.meta.v1.Meta.RecoverPacked:output_type -> pstorage.meta.v1.FileInfo
-	50,  // 270: pstorage.meta.v1.Meta.Allocate:output_type -> pstorage.meta.v1.AllocateReply
-	52,  // 271: pstorage.meta.v1.Meta.Drop:output_type -> pstorage.meta.v1.DropReply
-	54,  // 272: pstorage.meta.v1.Meta.Space:output_type -> pstorage.meta.v1.SpaceReply
-	66,  // 273: pstorage.meta.v1.Meta.Snapshot:output_type -> pstorage.meta.v1.SnapshotReply
-	68,  // 274: pstorage.meta.v1.Meta.ListSnapshots:output_type -> pstorage.meta.v1.ListSnapshotsReply
-	71,  // 275: pstorage.meta.v1.Meta.DeleteSnapshot:output_type -> pstorage.meta.v1.DeleteSnapshotReply
-	73,  // 276: pstorage.meta.v1.Meta.ProtectSnapshot:output_type -> pstorage.meta.v1.ProtectSnapshotReply
-	75,  // 277: pstorage.meta.v1.Meta.OpenSnapshot:output_type -> pstorage.meta.v1.OpenSnapshotReply
-	7,   // 278: pstorage.meta.v1.Meta.Clone:output_type -> pstorage.meta.v1.FileInfo
-	7,   // 279: pstorage.meta.v1.Meta.CloneVolume:output_type -> pstorage.meta.v1.FileInfo
-	7,   // 280: pstorage.meta.v1.Meta.SwitchSnapshot:output_type -> pstorage.meta.v1.FileInfo
-	7,   // 281: pstorage.meta.v1.Meta.Flatten:output_type -> pstorage.meta.v1.FileInfo
-	81,  // 282: pstorage.meta.v1.Meta.Flattened:output_type -> pstorage.meta.v1.FlattenedReply
-	83,  // 283: pstorage.meta.v1.Meta.ListPending:output_type -> pstorage.meta.v1.ListPendingReply
-	7,   // 284: pstorage.meta.v1.Meta.SetIncoming:output_type -> pstorage.meta.v1.FileInfo
-	7,   // 285: pstorage.meta.v1.Meta.SetSchedule:output_type -> pstorage.meta.v1.FileInfo
-	7,   // 286: pstorage.meta.v1.Meta.SetQuota:output_type -> pstorage.meta.v1.FileInfo
-	88,  // 287: pstorage.meta.v1.Meta.Orders:output_type -> pstorage.meta.v1.Order
-	90,  // 288: pstorage.meta.v1.Meta.Hold:output_type -> pstorage.meta.v1.HoldReply
-	92,  // 289: pstorage.meta.v1.Meta.SnapshotFlushed:output_type -> pstorage.meta.v1.SnapshotFlushedReply
-	97,  // 290: pstorage.meta.v1.Meta.Status:output_type -> pstorage.meta.v1.StatusReply
-	135, // 291: pstorage.meta.v1.Meta.SetExport:output_type -> pstorage.meta.v1.Export
-	138, // 292: pstorage.meta.v1.Meta.DeleteExport:output_type -> pstorage.meta.v1.DeleteExportReply
-	146, // 293: pstorage.meta.v1.Meta.ListExports:output_type -> pstorage.meta.v1.ListExportsReply
-	140, // 294: pstorage.meta.v1.Meta.BindNbdClient:output_type -> pstorage.meta.v1.BindNbdClientReply
-	144, // 295: pstorage.meta.v1.Meta.UnbindNbdClient:output_type -> pstorage.meta.v1.UnbindNbdClientReply
-	144, // 296: pstorage.meta.v1.Meta.UnblockNbdClient:output_type -> pstorage.meta.v1.UnbindNbdClientReply
-	143, // 297: pstorage.meta.v1.Meta.ListClaims:output_type -> pstorage.meta.v1.Claims
-	144, // 298: pstorage.meta.v1.Meta.ClearClaims:output_type -> pstorage.meta.v1.UnbindNbdClientReply
-	148, // 299: pstorage.meta.v1.Meta.SetConfig:output_type -> pstorage.meta.v1.SetConfigReply
-	150, // 300: pstorage.meta.v1.Meta.CreateServer:output_type -> pstorage.meta.v1.CreateServerReply
-	111, // 301: pstorage.meta.v1.Meta.Members:output_type -> pstorage.meta.v1.MembersReply
-	113, // 302: pstorage.meta.v1.Meta.JoinMds:output_type -> pstorage.meta.v1.JoinMdsReply
-	116, // 303: pstorage.meta.v1.Meta.PresentMds:output_type -> pstorage.meta.v1.PresentMdsReply
-	134, // 304: pstorage.meta.v1.Meta.RemoveMds:output_type -> pstorage.meta.v1.RemoveMdsReply
-	118, // 305: pstorage.meta.v1.Meta.ListNodes:output_type -> pstorage.meta.v1.ListNodesReply
-	121, // 306: pstorage.meta.v1.Meta.RevokeNode:output_type -> pstorage.meta.v1.RevokeNodeReply
-	123, // 307: pstorage.meta.v1.Meta.CreateToken:output_type -> pstorage.meta.v1.CreateTokenReply
-	125, // 308: pstorage.meta.v1.Meta.ListTokens:output_type -> pstorage.meta.v1.ListTokensReply
-	128, // 309: pstorage.meta.v1.Meta.RevokeToken:output_type -> pstorage.meta.v1.RevokeTokenReply
-	132, // 310: pstorage.meta.v1.Meta.RotateAuthority:output_type -> pstorage.meta.v1.RotateAuthorityReply
-	130, // 311: pstorage.meta.v1.Meta.SetProtection:output_type -> pstorage.meta.v1.SetProtectionReply
-	152, // 312: pstorage.meta.v1.Meta.RemoveServers:output_type -> pstorage.meta.v1.RemoveServersReply
-	167, // 313: pstorage.meta.v1.ChunkServers.Attach:output_type -> pstorage.meta.v1.ToServer
-	213, // 314: pstorage.meta.v1.ChunkServers.LocatePack:output_type -> pstorage.pack.v1.Located
-	155, // 315: pstorage.meta.v1.ChunkServers.Starting:output_type -> pstorage.meta.v1.StartingReply
-	254, // [254:316] is the sub-list for method output_type
-	192, // [192:254] is the sub-list for method input_type
-	192, // [192:192] is the sub-list for extension type_name
-	192, // [192:192] is the sub-list for extension extendee
-	0,   // [0:192] is the sub-list for field type_name
+	191, // 42: pstorage.meta.v1.RenewRequest.unreachable:type_name -> pstorage.meta.v1.RenewRequest.UnreachableEntry
+	7,   // 43: pstorage.meta.v1.RenewReply.changed:type_name -> pstorage.meta.v1.FileInfo
+	32,  // 44: pstorage.meta.v1.RenewReply.protection:type_name -> pstorage.meta.v1.Protection
+	27,  // 45: pstorage.meta.v1.SettledRequest.client:type_name -> pstorage.meta.v1.Client
+	27,  // 46: pstorage.meta.v1.CloseFileRequest.client:type_name -> pstorage.meta.v1.Client
+	27,  // 47: pstorage.meta.v1.SetLengthRequest.client:type_name -> pstorage.meta.v1.Client
+	46,  // 48: pstorage.meta.v1.GetChunksReply.chunks:type_name -> pstorage.meta.v1.Chunk
+	33,  // 49: pstorage.meta.v1.GetChunksReply.servers:type_name -> pstorage.meta.v1.Server
+	7,   // 50: pstorage.meta.v1.GetChunksReply.info:type_name -> pstorage.meta.v1.FileInfo
+	32,  // 51: pstorage.meta.v1.GetChunksReply.protection:type_name -> pstorage.meta.v1.Protection
+	27,  // 52: pstorage.meta.v1.AllocateRequest.client:type_name -> pstorage.meta.v1.Client
+	46,  // 53: pstorage.meta.v1.AllocateReply.chunks:type_name -> pstorage.meta.v1.Chunk
+	33,  // 54: pstorage.meta.v1.AllocateReply.servers:type_name -> pstorage.meta.v1.Server
+	27,  // 55: pstorage.meta.v1.DropRequest.client:type_name -> pstorage.meta.v1.Client
+	46,  // 56: pstorage.meta.v1.DropReply.dropped:type_name -> pstorage.meta.v1.Chunk
+	46,  // 57: pstorage.meta.v1.DropReply.refused:type_name -> pstorage.meta.v1.Chunk
+	59,  // 58: pstorage.meta.v1.SpaceRequest.placement:type_name -> pstorage.meta.v1.PlacementQuery
+	55,  // 59: pstorage.meta.v1.SpaceRequest.claim:type_name -> pstorage.meta.v1.SpaceClaim
+	57,  // 60: pstorage.meta.v1.SpaceRequest.demand:type_name -> pstorage.meta.v1.SpaceDemand
+	61,  // 61: pstorage.meta.v1.SpaceReply.files:type_name -> pstorage.meta.v1.FileSpace
+	60,  // 62: pstorage.meta.v1.SpaceReply.placement:type_name -> pstorage.meta.v1.Placement
+	56,  // 63: pstorage.meta.v1.SpaceReply.grant:type_name -> pstorage.meta.v1.SpaceGrant
+	58,  // 64: pstorage.meta.v1.SpaceReply.estimate:type_name -> pstorage.meta.v1.SpaceEstimate
+	27,  // 65: pstorage.meta.v1.SpaceClaim.client:type_name -> pstorage.meta.v1.Client
+	59,  // 66: pstorage.meta.v1.SpaceDemand.volume:type_name -> pstorage.meta.v1.PlacementQuery
+	6,   // 67: pstorage.meta.v1.PlacementQuery.attributes:type_name -> pstorage.meta.v1.Attributes
+	192, // 68: pstorage.meta.v1.Snapshot.labels:type_name -> pstorage.meta.v1.Snapshot.LabelsEntry
+	63,  // 69: pstorage.meta.v1.Snapshot.kept_file:type_name -> pstorage.meta.v1.KeptFile
+	193, // 70: pstorage.meta.v1.SnapshotRequest.labels:type_name -> pstorage.meta.v1.SnapshotRequest.LabelsEntry
+	62,  // 71: pstorage.meta.v1.SnapshotReply.snapshots:type_name -> pstorage.meta.v1.Snapshot
+	19,  // 72: pstorage.meta.v1.ListSnapshotsRequest.labels:type_name -> pstorage.meta.v1.LabelSelector
+	69,  // 73: pstorage.meta.v1.ListSnapshotsRequest.after:type_name -> pstorage.meta.v1.SnapshotPosition
+	62,  // 74: pstorage.meta.v1.ListSnapshotsReply.snapshots:type_name -> pstorage.meta.v1.Snapshot
+	69,  // 75: pstorage.meta.v1.ListSnapshotsReply.next:type_name -> pstorage.meta.v1.SnapshotPosition
+	62,  // 76: pstorage.meta.v1.ProtectSnapshotReply.snapshot:type_name -> pstorage.meta.v1.Snapshot
+	62,  // 77: pstorage.meta.v1.OpenSnapshotReply.snapshot:type_name -> pstorage.meta.v1.Snapshot
+	7,   // 78: pstorage.meta.v1.OpenSnapshotReply.file:type_name -> pstorage.meta.v1.FileInfo
+	33,  // 79: pstorage.meta.v1.OpenSnapshotReply.servers:type_name -> pstorage.meta.v1.Server
+	76,  // 80: pstorage.meta.v1.OpenSnapshotReply.limits:type_name -> pstorage.meta.v1.ReadLimits
+	6,   // 81: pstorage.meta.v1.ReadLimits.attributes:type_name -> pstorage.meta.v1.Attributes
+	6,   // 82: pstorage.meta.v1.CloneRequest.attributes:type_name -> pstorage.meta.v1.Attributes
+	194, // 83: pstorage.meta.v1.CloneRequest.labels:type_name -> pstorage.meta.v1.CloneRequest.LabelsEntry
+	201, // 84: pstorage.meta.v1.CloneRequest.check:type_name -> pstorage.pack.v1.Check
+	27,  // 85: pstorage.meta.v1.FlattenedRequest.client:type_name -> pstorage.meta.v1.Client
+	84,  // 86: pstorage.meta.v1.ListPendingReply.deletions:type_name -> pstorage.meta.v1.PendingDeletion
+	85,  // 87: pstorage.meta.v1.ListPendingReply.consolidations:type_name -> pstorage.meta.v1.Consolidation
+	27,  // 88: pstorage.meta.v1.OrdersRequest.client:type_name -> pstorage.meta.v1.Client
+	27,  // 89: pstorage.meta.v1.HoldRequest.client:type_name -> pstorage.meta.v1.Client
+	27,  // 90: pstorage.meta.v1.SnapshotFlushedRequest.client:type_name -> pstorage.meta.v1.Client
+	93,  // 91: pstorage.meta.v1.Activity.io:type_name -> pstorage.meta.v1.IO
+	95,  // 92: pstorage.meta.v1.Activity.disk:type_name -> pstorage.meta.v1.DiskLoad
+	33,  // 93: pstorage.meta.v1.StatusReply.servers:type_name -> pstorage.meta.v1.Server
+	108, // 94: pstorage.meta.v1.StatusReply.mds:type_name -> pstorage.meta.v1.Mds
+	195, // 95: pstorage.meta.v1.StatusReply.config:type_name -> pstorage.meta.v1.StatusReply.ConfigEntry
+	35,  // 96: pstorage.meta.v1.StatusReply.scrubbing:type_name -> pstorage.meta.v1.Scrubbing
+	107, // 97: pstorage.meta.v1.StatusReply.recovery:type_name -> pstorage.meta.v1.Recovery
+	106, // 98: pstorage.meta.v1.StatusReply.conditions:type_name -> pstorage.meta.v1.Condition
+	2,   // 99: pstorage.meta.v1.StatusReply.health:type_name -> pstorage.meta.v1.Condition.Severity
+	61,  // 100: pstorage.meta.v1.StatusReply.allocatable:type_name -> pstorage.meta.v1.FileSpace
+	32,  // 101: pstorage.meta.v1.StatusReply.protection:type_name -> pstorage.meta.v1.Protection
+	105, // 102: pstorage.meta.v1.StatusReply.networks:type_name -> pstorage.meta.v1.Network
+	93,  // 103: pstorage.meta.v1.StatusReply.io:type_name -> pstorage.meta.v1.IO
+	100, // 104: pstorage.meta.v1.StatusReply.in_use:type_name -> pstorage.meta.v1.ActiveClient
+	104, // 105: pstorage.meta.v1.StatusReply.states:type_name -> pstorage.meta.v1.ChunkStates
+	102, // 106: pstorage.meta.v1.StatusReply.replication:type_name -> pstorage.meta.v1.Replication
+	202, // 107: pstorage.meta.v1.StatusReply.disks:type_name -> pstorage.meta.v1.Disk
+	103, // 108: pstorage.meta.v1.StatusReply.rooms:type_name -> pstorage.meta.v1.Room
+	203, // 109: pstorage.meta.v1.StatusReply.events:type_name -> pstorage.meta.v1.Event
+	204, // 110: pstorage.meta.v1.StatusReply.license:type_name -> pstorage.meta.v1.License
+	98,  // 111: pstorage.meta.v1.StatusReply.growth:type_name -> pstorage.meta.v1.Growth
+	99,  // 112: pstorage.meta.v1.StatusReply.rebuild_space:type_name -> pstorage.meta.v1.RebuildSpace
+	200, // 113: pstorage.meta.v1.StatusReply.packing:type_name -> pstorage.pack.v1.Status
+	93,  // 114: pstorage.meta.v1.ActiveClient.io:type_name -> pstorage.meta.v1.IO
+	101, // 115: pstorage.meta.v1.ActiveClient.volumes:type_name -> pstorage.meta.v1.ActiveVolume
+	93,  // 116: pstorage.meta.v1.ActiveVolume.io:type_name -> pstorage.meta.v1.IO
+	2,   // 117: pstorage.meta.v1.Condition.severity:type_name -> pstorage.meta.v1.Condition.Severity
+	3,   // 118: pstorage.meta.v1.Mds.state:type_name -> pstorage.meta.v1.Mds.State
+	109, // 119: pstorage.meta.v1.Mds.load:type_name -> pstorage.meta.v1.MdsLoad
+	169, // 120: pstorage.meta.v1.MembersReply.last:type_name -> pstorage.meta.v1.Position
+	109, // 121: pstorage.meta.v1.PresentMdsRequest.load:type_name -> pstorage.meta.v1.MdsLoad
+	115, // 122: pstorage.meta.v1.PresentMdsRequest.disk:type_name -> pstorage.meta.v1.DiskSpace
+	119, // 123: pstorage.meta.v1.ListNodesReply.nodes:type_name -> pstorage.meta.v1.CertifiedNode
+	153, // 124: pstorage.meta.v1.RevokeNodeReply.servers:type_name -> pstorage.meta.v1.Removal
+	126, // 125: pstorage.meta.v1.ListTokensReply.tokens:type_name -> pstorage.meta.v1.JoinToken
+	135, // 126: pstorage.meta.v1.SetExportRequest.export:type_name -> pstorage.meta.v1.Export
+	142, // 127: pstorage.meta.v1.Claims.claims:type_name -> pstorage.meta.v1.Claim
+	135, // 128: pstorage.meta.v1.ListExportsReply.exports:type_name -> pstorage.meta.v1.Export
+	196, // 129: pstorage.meta.v1.SetConfigRequest.set:type_name -> pstorage.meta.v1.SetConfigRequest.SetEntry
+	197, // 130: pstorage.meta.v1.SetConfigReply.config:type_name -> pstorage.meta.v1.SetConfigReply.ConfigEntry
+	198, // 131: pstorage.meta.v1.SetConfigReply.notes:type_name -> pstorage.meta.v1.SetConfigReply.NotesEntry
+	32,  // 132: pstorage.meta.v1.CreateServerReply.protection:type_name -> pstorage.meta.v1.Protection
+	4,   // 133: pstorage.meta.v1.RemoveServersRequest.action:type_name -> pstorage.meta.v1.RemoveServersRequest.Action
+	153, // 134: pstorage.meta.v1.RemoveServersReply.servers:type_name -> pstorage.meta.v1.Removal
+	1,   // 135: pstorage.meta.v1.Removal.state:type_name -> pstorage.meta.v1.Server.State
+	34,  // 136: pstorage.meta.v1.StartingRequest.replay:type_name -> pstorage.meta.v1.Replay
+	156, // 137: pstorage.meta.v1.StartingRequest.disk_fault:type_name -> pstorage.meta.v1.DiskFault
+	159, // 138: pstorage.meta.v1.FromServer.register:type_name -> pstorage.meta.v1.Register
+	161, // 139: pstorage.meta.v1.FromServer.inventory:type_name -> pstorage.meta.v1.InventoryPage
+	163, // 140: pstorage.meta.v1.FromServer.heartbeat:type_name -> pstorage.meta.v1.Heartbeat
+	186, // 141: pstorage.meta.v1.FromServer.result:type_name -> pstorage.meta.v1.Result
+	187, // 142: pstorage.meta.v1.FromServer.progress:type_name -> pstorage.meta.v1.Progress
+	166, // 143: pstorage.meta.v1.FromServer.bad_replicas:type_name -> pstorage.meta.v1.BadReplicas
+	164, // 144: pstorage.meta.v1.FromServer.scrubbed:type_name -> pstorage.meta.v1.Scrubbed
+	158, // 145: pstorage.meta.v1.FromServer.question:type_name -> pstorage.meta.v1.Question
+	160, // 146: pstorage.meta.v1.Register.generation:type_name -> pstorage.meta.v1.Generation
+	162, // 147: pstorage.meta.v1.InventoryPage.replicas:type_name -> pstorage.meta.v1.Replica
+	205, // 148: pstorage.meta.v1.InventoryPage.files:type_name -> pstorage.meta.v1.FileRecord
+	206, // 149: pstorage.meta.v1.Replica.pack:type_name -> pstorage.pack.v1.Identity
+	94,  // 150: pstorage.meta.v1.Heartbeat.activity:type_name -> pstorage.meta.v1.Activity
+	171, // 151: pstorage.meta.v1.Heartbeat.starved:type_name -> pstorage.meta.v1.ChunkAt
+	35,  // 152: pstorage.meta.v1.Scrubbed.total:type_name -> pstorage.meta.v1.Scrubbing
+	165, // 153: pstorage.meta.v1.Scrubbed.files:type_name -> pstorage.meta.v1.FileDates
+	170, // 154: pstorage.meta.v1.ToServer.admission:type_name -> pstorage.meta.v1.Admission
+	172, // 155: pstorage.meta.v1.ToServer.command:type_name -> pstorage.meta.v1.Command
+	168, // 156: pstorage.meta.v1.ToServer.duplicate:type_name -> pstorage.meta.v1.Duplicate
+	32,  // 157: pstorage.meta.v1.ToServer.protection:type_name -> pstorage.meta.v1.Protection
+	169, // 158: pstorage.meta.v1.ToServer.committed:type_name -> pstorage.meta.v1.Position
+	171, // 159: pstorage.meta.v1.Admission.members:type_name -> pstorage.meta.v1.ChunkAt
+	171, // 160: pstorage.meta.v1.Admission.stale:type_name -> pstorage.meta.v1.ChunkAt
+	171, // 161: pstorage.meta.v1.Admission.unknown:type_name -> pstorage.meta.v1.ChunkAt
+	173, // 162: pstorage.meta.v1.Command.prepare:type_name -> pstorage.meta.v1.Prepare
+	175, // 163: pstorage.meta.v1.Command.bump_versions:type_name -> pstorage.meta.v1.BumpVersions
+	176, // 164: pstorage.meta.v1.Command.demote:type_name -> pstorage.meta.v1.Demote
+	177, // 165: pstorage.meta.v1.Command.remove:type_name -> pstorage.meta.v1.Remove
+	178, // 166: pstorage.meta.v1.Command.pull:type_name -> pstorage.meta.v1.Pull
+	181, // 167: pstorage.meta.v1.Command.clear_unverified:type_name -> pstorage.meta.v1.ClearUnverified
+	179, // 168: pstorage.meta.v1.Command.cancel:type_name -> pstorage.meta.v1.CancelPull
+	180, // 169: pstorage.meta.v1.Command.promote:type_name -> pstorage.meta.v1.Promote
+	183, // 170: pstorage.meta.v1.Command.verify:type_name -> pstorage.meta.v1.Verify
+	184, // 171: pstorage.meta.v1.Command.mend:type_name -> pstorage.meta.v1.Mend
+	207, // 172: pstorage.meta.v1.Command.examine:type_name -> pstorage.scrub.v1.Examine
+	208, // 173: pstorage.meta.v1.Command.rewrite:type_name -> pstorage.scrub.v1.Rewrite
+	185, // 174: pstorage.meta.v1.Command.merge:type_name -> pstorage.meta.v1.Merge
+	182, // 175: pstorage.meta.v1.Command.allow_flush:type_name -> pstorage.meta.v1.AllowFlush
+	209, // 176: pstorage.meta.v1.Command.pack:type_name -> pstorage.pack.v1.Order
+	173, // 177: pstorage.meta.v1.Command.prepare_lost:type_name -> pstorage.meta.v1.Prepare
+	174, // 178: pstorage.meta.v1.Prepare.chunks:type_name -> pstorage.meta.v1.PrepareChunk
+	171, // 179: pstorage.meta.v1.BumpVersions.chunks:type_name -> pstorage.meta.v1.ChunkAt
+	171, // 180: pstorage.meta.v1.Demote.chunks:type_name -> pstorage.meta.v1.ChunkAt
+	171, // 181: pstorage.meta.v1.Remove.chunks:type_name -> pstorage.meta.v1.ChunkAt
+	171, // 182: pstorage.meta.v1.Pull.chunk:type_name -> pstorage.meta.v1.ChunkAt
+	206, // 183: pstorage.meta.v1.Pull.packs:type_name -> pstorage.pack.v1.Identity
+	171, // 184: pstorage.meta.v1.CancelPull.chunk:type_name -> pstorage.meta.v1.ChunkAt
+	171, // 185: pstorage.meta.v1.Promote.chunks:type_name -> pstorage.meta.v1.ChunkAt
+	171, // 186: pstorage.meta.v1.ClearUnverified.chunk:type_name -> pstorage.meta.v1.ChunkAt
+	171, // 187: pstorage.meta.v1.AllowFlush.lost:type_name -> pstorage.meta.v1.ChunkAt
+	171, // 188: pstorage.meta.v1.AllowFlush.intact:type_name -> pstorage.meta.v1.ChunkAt
+	171, // 189: pstorage.meta.v1.Verify.chunks:type_name -> pstorage.meta.v1.ChunkAt
+	171, // 190: pstorage.meta.v1.Mend.chunk:type_name -> pstorage.meta.v1.ChunkAt
+	210, // 191: pstorage.meta.v1.Result.examined:type_name -> pstorage.scrub.v1.Examined
+	211, // 192: pstorage.meta.v1.Result.pack:type_name -> pstorage.pack.v1.Outcome
+	16,  // 193: pstorage.meta.v1.Meta.Create:input_type -> pstorage.meta.v1.CreateRequest
+	20,  // 194: pstorage.meta.v1.Meta.Remove:input_type -> pstorage.meta.v1.RemoveRequest
+	22,  // 195: pstorage.meta.v1.Meta.List:input_type -> pstorage.meta.v1.ListRequest
+	24,  // 196: pstorage.meta.v1.Meta.Lookup:input_type -> pstorage.meta.v1.LookupRequest
+	25,  // 197: pstorage.meta.v1.Meta.SetAttributes:input_type -> pstorage.meta.v1.SetAttributesRequest
+	17,  // 198: pstorage.meta.v1.Meta.SetLabels:input_type -> pstorage.meta.v1.SetLabelsRequest
+	26,  // 199: pstorage.meta.v1.Meta.Resize:input_type -> pstorage.meta.v1.ResizeRequest
+	28,  // 200: pstorage.meta.v1.Meta.Open:input_type -> pstorage.meta.v1.OpenRequest
+	37,  // 201: pstorage.meta.v1.Meta.Renew:input_type -> pstorage.meta.v1.RenewRequest
+	39,  // 202: pstorage.meta.v1.Meta.Settled:input_type -> pstorage.meta.v1.SettledRequest
+	41,  // 203: pstorage.meta.v1.Meta.CloseFile:input_type -> pstorage.meta.v1.CloseFileRequest
+	43,  // 204: pstorage.meta.v1.Meta.SetLength:input_type -> pstorage.meta.v1.SetLengthRequest
+	44,  // 205: pstorage.meta.v1.Meta.ReadContent:input_type -> pstorage.meta.v1.ReadContentRequest
+	47,  // 206: pstorage.meta.v1.Meta.GetChunks:input_type -> pstorage.meta.v1.GetChunksRequest
+	212, // 207: pstorage.meta.v1.Meta.GetPack:input_type -> pstorage.pack.v1.GetPackRequest
+	213, // 208: pstorage.meta.v1.Meta.RecoverPacked:input_type -> pstorage.pack.v1.RecoverRequest
+	49,  // 209: pstorage.meta.v1.Meta.Allocate:input_type -> pstorage.meta.v1.AllocateRequest
+	51,  // 210: pstorage.meta.v1.Meta.Drop:input_type -> pstorage.meta.v1.DropRequest
+	53,  // 211: pstorage.meta.v1.Meta.Space:input_type -> pstorage.meta.v1.SpaceRequest
+	64,  // 212: pstorage.meta.v1.Meta.Snapshot:input_type -> pstorage.meta.v1.SnapshotRequest
+	67,  // 213: pstorage.meta.v1.Meta.ListSnapshots:input_type -> pstorage.meta.v1.ListSnapshotsRequest
+	70,  // 214: pstorage.meta.v1.Meta.DeleteSnapshot:input_type -> pstorage.meta.v1.DeleteSnapshotRequest
+	72,  // 215: pstorage.meta.v1.Meta.ProtectSnapshot:input_type -> pstorage.meta.v1.ProtectSnapshotRequest
+	74,  // 216: pstorage.meta.v1.Meta.OpenSnapshot:input_type -> pstorage.meta.v1.OpenSnapshotRequest
+	77,  // 217: pstorage.meta.v1.Meta.Clone:input_type -> pstorage.meta.v1.CloneRequest
+	77,  // 218: pstorage.meta.v1.Meta.CloneVolume:input_type -> pstorage.meta.v1.CloneRequest
+	78,  // 219: pstorage.meta.v1.Meta.SwitchSnapshot:input_type -> pstorage.meta.v1.SwitchSnapshotRequest
+	79,  // 220: pstorage.meta.v1.Meta.Flatten:input_type -> pstorage.meta.v1.FlattenRequest
+	80,  // 221: pstorage.meta.v1.Meta.Flattened:input_type -> pstorage.meta.v1.FlattenedRequest
+	82,  // 222: pstorage.meta.v1.Meta.ListPending:input_type -> pstorage.meta.v1.ListPendingRequest
+	15,  // 223: pstorage.meta.v1.Meta.SetIncoming:input_type -> pstorage.meta.v1.SetIncomingRequest
+	12,  // 224: pstorage.meta.v1.Meta.SetSchedule:input_type -> pstorage.meta.v1.SetScheduleRequest
+	14,  // 225: pstorage.meta.v1.Meta.SetQuota:input_type -> pstorage.meta.v1.SetQuotaRequest
+	87,  // 226: pstorage.meta.v1.Meta.Orders:input_type -> pstorage.meta.v1.OrdersRequest
+	89,  // 227: pstorage.meta.v1.Meta.Hold:input_type -> pstorage.meta.v1.HoldRequest
+	91,  // 228: pstorage.meta.v1.Meta.SnapshotFlushed:input_type -> pstorage.meta.v1.SnapshotFlushedRequest
+	96,  // 229: pstorage.meta.v1.Meta.Status:input_type -> pstorage.meta.v1.StatusRequest
+	136, // 230: pstorage.meta.v1.Meta.SetExport:input_type -> pstorage.meta.v1.SetExportRequest
+	137, // 231: pstorage.meta.v1.Meta.DeleteExport:input_type -> pstorage.meta.v1.DeleteExportRequest
+	145, // 232: pstorage.meta.v1.Meta.ListExports:input_type -> pstorage.meta.v1.ListExportsRequest
+	139, // 233: pstorage.meta.v1.Meta.BindNbdClient:input_type -> pstorage.meta.v1.NbdBinding
+	139, // 234: pstorage.meta.v1.Meta.UnbindNbdClient:input_type -> pstorage.meta.v1.NbdBinding
+	139, // 235: pstorage.meta.v1.Meta.UnblockNbdClient:input_type -> pstorage.meta.v1.NbdBinding
+	141, // 236: pstorage.meta.v1.Meta.ListClaims:input_type -> pstorage.meta.v1.ListClaimsRequest
+	143, // 237: pstorage.meta.v1.Meta.ClearClaims:input_type -> pstorage.meta.v1.Claims
+	147, // 238: pstorage.meta.v1.Meta.SetConfig:input_type -> pstorage.meta.v1.SetConfigRequest
+	149, // 239: pstorage.meta.v1.Meta.CreateServer:input_type -> pstorage.meta.v1.CreateServerRequest
+	110, // 240: pstorage.meta.v1.Meta.Members:input_type -> pstorage.meta.v1.MembersRequest
+	112, // 241: pstorage.meta.v1.Meta.JoinMds:input_type -> pstorage.meta.v1.JoinMdsRequest
+	114, // 242: pstorage.meta.v1.Meta.PresentMds:input_type -> pstorage.meta.v1.PresentMdsRequest
+	133, // 243: pstorage.meta.v1.Meta.RemoveMds:input_type -> pstorage.meta.v1.RemoveMdsRequest
+	117, // 244: pstorage.meta.v1.Meta.ListNodes:input_type -> pstorage.meta.v1.ListNodesRequest
+	120, // 245: pstorage.meta.v1.Meta.RevokeNode:input_type -> pstorage.meta.v1.RevokeNodeRequest
+	122, // 246: pstorage.meta.v1.Meta.CreateToken:input_type -> pstorage.meta.v1.CreateTokenRequest
+	124, // 247: pstorage.meta.v1.Meta.ListTokens:input_type -> pstorage.meta.v1.ListTokensRequest
+	127, // 248: pstorage.meta.v1.Meta.RevokeToken:input_type -> pstorage.meta.v1.RevokeTokenRequest
+	131, // 249: pstorage.meta.v1.Meta.RotateAuthority:input_type -> pstorage.meta.v1.RotateAuthorityRequest
+	129, // 250: pstorage.meta.v1.Meta.SetProtection:input_type -> pstorage.meta.v1.SetProtectionRequest
+	151, // 251: pstorage.meta.v1.Meta.RemoveServers:input_type -> pstorage.meta.v1.RemoveServersRequest
+	157, // 252: pstorage.meta.v1.ChunkServers.Attach:input_type -> pstorage.meta.v1.FromServer
+	212, // 253: pstorage.meta.v1.ChunkServers.LocatePack:input_type -> pstorage.pack.v1.GetPackRequest
+	154, // 254: pstorage.meta.v1.ChunkServers.Starting:input_type -> pstorage.meta.v1.StartingRequest
+	7,   // 255: pstorage.meta.v1.Meta.Create:output_type -> pstorage.meta.v1.FileInfo
+	21,  // 256: pstorage.meta.v1.Meta.Remove:output_type -> pstorage.meta.v1.RemoveReply
+	23,  // 257: pstorage.meta.v1.Meta.List:output_type -> pstorage.meta.v1.ListReply
+	7,   // 258: pstorage.meta.v1.Meta.Lookup:output_type -> pstorage.meta.v1.FileInfo
+	7,   // 259: pstorage.meta.v1.Meta.SetAttributes:output_type -> pstorage.meta.v1.FileInfo
+	18,  // 260: pstorage.meta.v1.Meta.SetLabels:output_type -> pstorage.meta.v1.SetLabelsReply
+	7,   // 261: pstorage.meta.v1.Meta.Resize:output_type -> pstorage.meta.v1.FileInfo
+	31,  // 262: pstorage.meta.v1.Meta.Open:output_type -> pstorage.meta.v1.OpenReply
+	38,  // 263: pstorage.meta.v1.Meta.Renew:output_type -> pstorage.meta.v1.RenewReply
+	40,  // 264: pstorage.meta.v1.Meta.Settled:output_type -> pstorage.meta.v1.SettledReply
+	42,  // 265: pstorage.meta.v1.Meta.CloseFile:output_type -> pstorage.meta.v1.CloseFileReply
+	7,   // 266: pstorage.meta.v1.Meta.SetLength:output_type -> pstorage.meta.v1.FileInfo
+	45,  // 267: pstorage.meta.v1.Meta.ReadContent:output_type -> pstorage.meta.v1.ReadContentReply
+	48,  // 268: pstorage.meta.v1.Meta.GetChunks:output_type -> pstorage.meta.v1.GetChunksReply
+	214, // 269: pstorage.meta.v1.Meta.GetPack:output_type -> pstorage.pack.v1.Located
+	7,   // 270: pstorage.meta.v1.Meta.RecoverPacked:output_type -> pstorage.meta.v1.FileInfo
+	50,  // 271: pstorage.meta.v1.Meta.Allocate:output_type -> pstorage.meta.v1.AllocateReply
+	52,  // 272: pstorage.meta.v1.Meta.Drop:output_type -> pstorage.meta.v1.DropReply
+	54,  // 273: pstorage.meta.v1.Meta.Space:output_type -> pstorage.meta.v1.SpaceReply
+	66,  // 274: pstorage.meta.v1.Meta.Snapshot:output_type -> pstorage.meta.v1.SnapshotReply
+	68,  // 275: pstorage.meta.v1.Meta.ListSnapshots:output_type -> pstorage.meta.v1.ListSnapshotsReply
+	71,  // 276: pstorage.meta.v1.Meta.DeleteSnapshot:output_type -> pstorage.meta.v1.DeleteSnapshotReply
+	73,  // 277: pstorage.meta.v1.Meta.ProtectSnapshot:output_type -> pstorage.meta.v1.ProtectSnapshotReply
+	75,  // 278: pstorage.meta.v1.Meta.OpenSnapshot:output_type -> pstorage.meta.v1.OpenSnapshotReply
+	7,   // 279: pstorage.meta.v1.Meta.Clone:output_type -> pstorage.meta.v1.FileInfo
+	7,   // 280: pstorage.meta.v1.Meta.CloneVolume:output_type -> pstorage.meta.v1.FileInfo
+	7,   // 281: pstorage.meta.v1.Meta.SwitchSnapshot:output_type -> pstorage.meta.v1.FileInfo
+	7,   // 282: pstorage.meta.v1.Meta.Flatten:output_type -> pstorage.meta.v1.FileInfo
+	81,  // 283: pstorage.meta.v1.Meta.Flattened:output_type -> pstorage.meta.v1.FlattenedReply
+	83,  // 284: pstorage.meta.v1.Meta.ListPending:output_type -> pstorage.meta.v1.ListPendingReply
+	7,   // 285: pstorage.meta.v1.Meta.SetIncoming:output_type -> pstorage.meta.v1.FileInfo
+	7,   // 286: pstorage.meta.v1.Meta.SetSchedule:output_type -> pstorage.meta.v1.FileInfo
+	7,   // 287: pstorage.meta.v1.Meta.SetQuota:output_type -> pstorage.meta.v1.FileInfo
+	88,  // 288: pstorage.meta.v1.Meta.Orders:output_type -> pstorage.meta.v1.Order
+	90,  // 289: pstorage.meta.v1.Meta.Hold:output_type -> pstorage.meta.v1.HoldReply
+	92,  // 290: pstorage.meta.v1.Meta.SnapshotFlushed:output_type -> pstorage.meta.v1.SnapshotFlushedReply
+	97,  // 291: pstorage.meta.v1.Meta.Status:output_type -> pstorage.meta.v1.StatusReply
+	135, // 292: pstorage.meta.v1.Meta.SetExport:output_type -> pstorage.meta.v1.Export
+	138, // 293: pstorage.meta.v1.Meta.DeleteExport:output_type -> pstorage.meta.v1.DeleteExportReply
+	146, // 294: pstorage.meta.v1.Meta.ListExports:output_type -> pstorage.meta.v1.ListExportsReply
+	140, // 295: pstorage.meta.v1.Meta.BindNbdClient:output_type -> pstorage.meta.v1.BindNbdClientReply
+	144, // 296: pstorage.meta.v1.Meta.UnbindNbdClient:output_type -> pstorage.meta.v1.UnbindNbdClientReply
+	144, // 297: pstorage.meta.v1.Meta.UnblockNbdClient:output_type -> pstorage.meta.v1.UnbindNbdClientReply
+	143, // 298: pstorage.meta.v1.Meta.ListClaims:output_type -> pstorage.meta.v1.Claims
+	144, // 299: pstorage.meta.v1.Meta.ClearClaims:output_type -> pstorage.meta.v1.UnbindNbdClientReply
+	148, // 300: pstorage.meta.v1.Meta.SetConfig:output_type -> pstorage.meta.v1.SetConfigReply
+	150, // 301: pstorage.meta.v1.Meta.CreateServer:output_type -> pstorage.meta.v1.CreateServerReply
+	111, // 302: pstorage.meta.v1.Meta.Members:output_type -> pstorage.meta.v1.MembersReply
+	113, // 303: pstorage.meta.v1.Meta.JoinMds:output_type -> pstorage.meta.v1.JoinMdsReply
+	116, // 304: pstorage.meta.v1.Meta.PresentMds:output_type -> pstorage.meta.v1.PresentMdsReply
+	134, // 305: pstorage.meta.v1.Meta.RemoveMds:output_type -> pstorage.meta.v1.RemoveMdsReply
+	118, // 306: pstorage.meta.v1.Meta.ListNodes:output_type -> pstorage.meta.v1.ListNodesReply
+	121, // 307: pstorage.meta.v1.Meta.RevokeNode:output_type -> pstorage.meta.v1.RevokeNodeReply
+	123, // 308: pstorage.meta.v1.Meta.CreateToken:output_type -> pstorage.meta.v1.CreateTokenReply
+	125, // 309: pstorage.meta.v1.Meta.ListTokens:output_type -> pstorage.meta.v1.ListTokensReply
+	128, // 310: pstorage.meta.v1.Meta.RevokeToken:output_type -> pstorage.meta.v1.RevokeTokenReply
+	132, // 311: pstorage.meta.v1.Meta.RotateAuthority:output_type -> pstorage.meta.v1.RotateAuthorityReply
+	130, // 312: pstorage.meta.v1.Meta.SetProtection:output_type -> pstorage.meta.v1.SetProtectionReply
+	152, // 313: pstorage.meta.v1.Meta.RemoveServers:output_type -> pstorage.meta.v1.RemoveServersReply
+	167, // 314: pstorage.meta.v1.ChunkServers.Attach:output_type -> pstorage.meta.v1.ToServer
+	214, // 315: pstorage.meta.v1.ChunkServers.LocatePack:output_type -> pstorage.pack.v1.Located
+	155, // 316: pstorage.meta.v1.ChunkServers.Starting:output_type -> pstorage.meta.v1.StartingReply
+	255, // [255:317] is the sub-list for method output_type
+	193, // [193:255] is the sub-list for method input_type
+	193, // [193:193] is the sub-list for extension type_name
+	193, // [193:193] is the sub-list for extension extendee
+	0,   // [0:193] is the sub-list for field type_name
 }
 
 func init() { file_meta_metapb_meta_proto_init() }
@@ -16792,7 +16806,7 @@ func file_meta_metapb_meta_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_meta_metapb_meta_proto_rawDesc), len(file_meta_metapb_meta_proto_rawDesc)),
 			NumEnums:      5,
-			NumMessages:   193,
+			NumMessages:   194,
 			NumExtensions: 0,
 			NumServices:   2,
 		},

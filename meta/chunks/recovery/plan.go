@@ -10,6 +10,7 @@ import (
 
 	"pstorage/meta/chunks/balance"
 	"pstorage/meta/chunks/placement"
+	"pstorage/meta/chunks/sessions"
 	"pstorage/meta/chunks/topology"
 	"pstorage/meta/config"
 	"pstorage/meta/fsm"
@@ -149,7 +150,7 @@ func (p *planner) reconciled(k fsm.ChunkKey, f *fsm.File) bool {
 // fill begins a rebuild if too few replicas count.
 func (p *planner) fill(k fsm.ChunkKey, c *fsm.Chunk, f *fsm.File) {
 	need := wanted(len(p.fleet.Staying(c.Insync)), f.Policy)
-	if need <= 0 {
+	if need <= 0 || p.sessions.Paths.Pending(f.Node.Holder.GetId()) {
 		return
 	}
 	var targets []target
@@ -169,21 +170,42 @@ func (p *planner) fill(k fsm.ChunkKey, c *fsm.Chunk, f *fsm.File) {
 	}
 }
 
-// tiers returns the sets of candidates to choose from in turn. Writes wait for an urgent chunk, so
-// it first tries the servers on which it has not just failed, and last those that are held down.
+// tiers returns the sets of candidates to choose from in turn. Servers that the file's holder cannot
+// reach come last, and for a chunk that can be written, only once they are no longer awaited.
+// Writes wait for an urgent chunk, so it first tries the servers on which it has not just failed,
+// and also those that are held down.
 func (p *planner) tiers(k fsm.ChunkKey, urgent bool) (tiers [][]placement.Candidate) {
+	broken := p.brokenPaths(k.File)
+	reachable, unreachable := broken.Split(p.candidates)
 	if !urgent {
-		return append(tiers, p.candidates)
+		unreachable = slices.DeleteFunc(unreachable, func(c placement.Candidate) bool { return p.unreachableLately(k.File, c.Server) })
+		return extend([][]placement.Candidate{reachable}, unreachable)
 	}
 	tried := func(c placement.Candidate) bool { return !p.pauses.lastTried(k, c.Server, asTarget).IsZero() }
-	if slices.ContainsFunc(p.candidates, tried) {
-		tiers = append(tiers, slices.DeleteFunc(slices.Clone(p.candidates), tried))
+	if slices.ContainsFunc(reachable, tried) {
+		tiers = append(tiers, slices.DeleteFunc(slices.Clone(reachable), tried))
 	}
-	tiers = append(tiers, p.candidates)
-	if reserve := p.fleet.Reserve(); len(reserve) > 0 {
-		tiers = append(tiers, slices.Concat(p.candidates, reserve))
+	reserve, unreachableReserve := broken.Split(p.fleet.Reserve())
+	return extend(extend(append(tiers, reachable), reserve), slices.Concat(unreachable, unreachableReserve))
+}
+
+// extend adds a tier that has more candidates than the last one, if there are any.
+func extend(tiers [][]placement.Candidate, more []placement.Candidate) [][]placement.Candidate {
+	if len(more) == 0 {
+		return tiers
 	}
-	return tiers
+	return append(tiers, slices.Concat(tiers[len(tiers)-1], more))
+}
+
+// brokenPaths returns the servers that the holder of a file cannot reach.
+func (p *planner) brokenPaths(file uint64) sessions.BrokenPaths {
+	return p.sessions.Paths.Broken(p.file(file).Node.Holder.GetId())
+}
+
+// unreachableLately reports whether the holder of a file cannot reach a server, but for no longer
+// than a server may be down.
+func (p *planner) unreachableLately(file uint64, server uint32) bool {
+	return time.Since(p.brokenPaths(file)[server]) < p.set.OfflineAfter
 }
 
 func (p *planner) file(id uint64) *fsm.File {
@@ -234,7 +256,8 @@ func (p *planner) choose(k fsm.ChunkKey, c *fsm.Chunk, f *fsm.File, need int) (t
 			case checkPending:
 				away++
 			}
-		case p.awaits(c, former.Server), p.usable(former.Server, k, math.MaxInt): // the latter is busy with other resyncs
+		case p.awaits(c, former.Server), p.unreachableLately(k.File, former.Server),
+			p.usable(former.Server, k, math.MaxInt): // busy with other resyncs
 			away++
 		}
 	}

@@ -153,7 +153,8 @@ func (b *balancer) try(k fsm.ChunkKey, c *fsm.Chunk, typical float64) {
 	if b.view.Packs().Usage(0).Packs > 0 {
 		size = max(typical, float64(f.Node.ChunkSize))
 	}
-	from, to, ok := b.round.MoveOf(size, c.Insync, placement.WantOf(f.Policy, b.set.StrictFailureDomain), b.open)
+	reachable, _ := b.brokenPaths(k.File).Split(b.open)
+	from, to, ok := b.round.MoveOf(size, c.Insync, placement.WantOf(f.Policy, b.set.StrictFailureDomain), reachable)
 	if !ok {
 		return
 	}

@@ -48,7 +48,8 @@ func (m *mover) relieve(k fsm.ChunkKey, c *fsm.Chunk, f *fsm.File, want placemen
 
 // moveOneOf begins to move the first of these replicas for which there is a place.
 func (m *mover) moveOneOf(full []uint32, k fsm.ChunkKey, c *fsm.Chunk, f *fsm.File, want placement.Want) {
-	candidates := slices.DeleteFunc(slices.Clone(m.candidates), func(n placement.Candidate) bool {
+	reachable, _ := m.brokenPaths(k.File).Split(m.candidates)
+	candidates := slices.DeleteFunc(slices.Clone(reachable), func(n placement.Candidate) bool {
 		fits := m.fleet.Admit(n.Server, balance.Urgent, f.Policy.ChunkSize) == balance.Fits
 		return !fits || c.Member(n.Server) || !m.mayOverwrite(k, c, n.Server) || !m.accepts(n, k, 2*maxPerTarget)
 	})

@@ -35,8 +35,8 @@
 // Each session has the handler's goroutine, which waits for the end, a reader, a writer, and one
 // for the queue of commands.
 //
-// Registry.mu comes before Session.mu. pendingReplicas.mu is taken alone. The state machine may be
-// read under either of the first two. Nothing blocks under any of them.
+// Registry.mu comes before Session.mu. pendingReplicas.mu and Paths.mu are taken alone. The state
+// machine may be read under either of the first two. Nothing blocks under any of them.
 package sessions
 
 import (
@@ -88,6 +88,8 @@ type Term interface {
 type Registry struct {
 	// Claims has the work that is about to take space on the servers.
 	Claims balance.Claims
+	// Paths has the servers that lease holders cannot reach.
+	Paths Paths
 
 	state           State
 	log             *slog.Logger
@@ -119,11 +121,13 @@ type Registry struct {
 // NewRegistry returns an empty registry. It calls changed, without locks, whenever a server has
 // come or gone; changed must not block.
 func NewRegistry(state State, log *slog.Logger, changed func()) *Registry {
-	return &Registry{state: state, log: log, started: time.Now(), changed: changed, pendingReplicas: newPendingReplicas(),
+	r := &Registry{state: state, log: log, started: time.Now(), changed: changed, pendingReplicas: newPendingReplicas(),
 		inventoryTurns: make(chan struct{}, inventoryTurns()),
 		sessions:       map[uint32]*Session{}, left: map[uint32]time.Time{}, starting: map[uint32]starting{},
 		holds:   holdDowns{map[uint32]*HoldDown{}, map[string]map[uint32]time.Time{}},
 		folders: map[uint32]*folder{}, duplicates: map[uint32][]*Duplicate{}, outages: map[uint32]outage{}}
+	r.Paths = Paths{registry: r, reports: map[string]pathReport{}}
+	return r
 }
 
 // Deposed reports whether the leader's term has ended, which precedes Close. It takes no lock.

@@ -2,6 +2,8 @@ package status
 
 import (
 	"fmt"
+	"maps"
+	"slices"
 	"strconv"
 	"strings"
 	"time"
@@ -39,6 +41,7 @@ func (k *Checks) UnreachableServers(v *fsm.View, add func(health.Condition)) {
 
 // ChunkServers reports chunk servers that are missing or failing.
 func (k *Checks) ChunkServers(v *fsm.View, add func(health.Condition)) {
+	broken := k.Sessions.Paths.Lasting()
 	for _, s := range k.Servers(v) {
 		c := health.Condition{Kind: health.ChunkServer, Object: number(s.Id), Host: topology.HostName(s.Host, s.Machine)}
 		switch {
@@ -55,7 +58,7 @@ func (k *Checks) ChunkServers(v *fsm.View, add func(health.Condition)) {
 			c.Code, c.What, c.Since = catalog.ChunkServerDown, "{is|are} down", k.Sessions.DownSince(s.Id)
 		case s.State == metapb.Server_OFFLINE:
 			c.Code, c.What, c.Since = catalog.ChunkServerOffline, "{is|are} offline", k.Sessions.DownSince(s.Id)
-		case k.unanswering(s.Id, &c):
+		case k.unanswering(s.Id, broken, &c):
 		case s.Failing:
 			c.Code, c.What = catalog.ChunkServerFailing, "{has|have} a failing disk or write journal. Replicas are being moved to other chunk servers"
 		default:
@@ -63,7 +66,13 @@ func (k *Checks) ChunkServers(v *fsm.View, add func(health.Condition)) {
 		}
 		add(c)
 	}
-	for client, servers := range k.Sessions.Unreachable() {
+	unreachable := k.Sessions.Unreachable()
+	for host, paths := range broken {
+		if k.Sessions.OnSeveralHosts(paths) {
+			unreachable[host] = slices.Sorted(maps.Keys(paths))
+		}
+	}
+	for client, servers := range unreachable {
 		if client == sessions.Here { // then all are slow: that is no host's fault
 			continue
 		}
@@ -77,17 +86,25 @@ func (k *Checks) ChunkServers(v *fsm.View, add func(health.Condition)) {
 const probation = 10 * time.Second
 
 // unanswering reports a chunk server that sends heartbeats, but does not answer clients.
-func (k *Checks) unanswering(server uint32, c *health.Condition) bool {
+func (k *Checks) unanswering(server uint32, broken map[string]sessions.BrokenPaths, c *health.Condition) bool {
 	h, known := k.Sessions.HoldDown(server)
-	if !known || time.Since(h.Until) > probation {
-		return false
-	}
-	c.Code, c.Since = catalog.ChunkServerUnanswering, h.Since
 	if k.Sessions.Held(server) {
+		c.Code, c.Since = catalog.ChunkServerUnanswering, h.Since
 		c.What = fmt.Sprintf("{sends|send} heartbeats but did not respond to %s in time. No new replicas are placed there until %s",
 			h.Client, h.Until.Format(time.TimeOnly))
 		return true
 	}
+	for _, host := range slices.Sorted(maps.Keys(broken)) {
+		if broken[host].Has(server) && !k.Sessions.OnSeveralHosts(broken[host]) {
+			c.Code, c.Since = catalog.ChunkServerUnanswering, broken[host][server]
+			c.What = fmt.Sprintf("{sends|send} heartbeats but cannot be reached from %s. The volumes in use there prefer other chunk servers", host)
+			return true
+		}
+	}
+	if !known || time.Since(h.Until) > probation {
+		return false
+	}
+	c.Code, c.Since = catalog.ChunkServerUnanswering, h.Since
 	c.Severity, c.What = health.Warning, fmt.Sprintf("{is|are} in use again after failing to respond to %s. Another failure "+
 		"will cause a longer suspension", h.Client)
 	return true
