@@ -114,7 +114,7 @@ func (l *Leader) open(ctx context.Context, in *metapb.OpenRequest, judge func(*f
 	l.sessions.Publish(g.Ended).Wait(wait)
 	out := &metapb.OpenReply{File: info(g.File), Epoch: g.File.Node.Epoch, DataEpoch: g.File.Node.DataEpoch, LeaseMs: LeaseTime.Milliseconds(),
 		WasClean: g.WasClean}
-	err = l.View(func(v *fsm.View) error { out.Servers = l.servers(v); return nil })
+	err = l.View(func(v *fsm.View) error { out.Servers = l.serversForClient(v); return nil })
 	return out, Status(err)
 }
 

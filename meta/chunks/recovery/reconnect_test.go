@@ -3,6 +3,8 @@ package recovery_test
 import (
 	"testing"
 	"time"
+
+	"pstorage/meta/metapb"
 )
 
 func TestAComplaintFromBeforeARestartDropsNothing(t *testing.T) {
@@ -33,4 +35,26 @@ func TestAComplaintFromBeforeARestartDropsNothing(t *testing.T) {
 			})
 		})
 	}
+}
+
+// A client does not use a server that is said to be down, and drops its replicas.
+func TestANewLeaderCallsNoServerDownBeforeItCouldAttach(t *testing.T) {
+	play(t, func(t *testing.T, c *scene) {
+		c.s[2].Stop()
+		c.Lead()
+		for _, want := range []metapb.Server_State{metapb.Server_UNKNOWN, metapb.Server_INACTIVE} {
+			opened, err := c.Leader().Open(t.Context(), &metapb.OpenRequest{Client: c.v.ID, Path: "/f"})
+			if err != nil {
+				t.Fatal(err)
+			}
+			mapped, err := c.Leader().GetChunks(t.Context(), &metapb.GetChunksRequest{File: c.v.File})
+			if err != nil {
+				t.Fatal(err)
+			}
+			if a, b := opened.Servers[2].State, mapped.Servers[2].State; a != want || b != want {
+				t.Errorf("Open reports %v and GetChunks %v, want %v", a, b, want)
+			}
+			time.Sleep(time.Second)
+		}
+	})
 }

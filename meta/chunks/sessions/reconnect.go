@@ -5,6 +5,16 @@ import "time"
 // reconnectGrace covers a client's pause between two dials, and one dial.
 const reconnectGrace = 2 * time.Second
 
+// followTime is how long a running server usually needs to attach to a new leader. It is shorter
+// than comeback, so that a failover after the loss of the leader's host waits for no dead server.
+const followTime = time.Second
+
+// FollowingLeader reports whether a server is probably running, although it is not yet attached to
+// this leader.
+func (r *Registry) FollowingLeader(server uint32) bool {
+	return time.Since(r.started) < followTime && r.inherited[server] == 0 && r.MayComeBack(server)
+}
+
 // Reconnecting reports whether the holder of a file must try a server again before it may drop the
 // replicas there. That is so for a short time after its first complaint about a responsive server
 // which was admitted after the file was opened: the complaint may concern the previous process, or
