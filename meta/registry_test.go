@@ -189,3 +189,19 @@ func TestAnyServerSaysWhereTheRegistryIs(t *testing.T) {
 		t.Error(err)
 	}
 }
+
+func TestTheNextLeaderBringsATemporarilyOfflineLunOnline(t *testing.T) {
+	effort.Slow(t)
+	c := found(t, 3)
+	cl := c.client()
+	withTarget(t, cl, "t", "10.0.0.1")
+	synced(t, cl, 0, 0)
+	sure(cl.SetLun(within(t), &targetpb.SetLunRequest{Name: "t", Number: 1, Offline: new(true), Temporary: true}))
+	c.stop(c.leader())
+	isOffline := func() bool { return synced(t, cl, 0, 0).Targets[0].Luns[0].Offline }
+	if !isOffline() {
+		t.Fatal("the LUN is online before its deadline")
+	}
+	c.setClocks(0, time.Minute)
+	await(t, "the LUN is online", func() bool { return !isOffline() })
+}

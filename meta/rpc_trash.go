@@ -55,12 +55,12 @@ func (t *term) momentOf(c *fsmpb.Command) (m *fsmpb.Moment) {
 	return m
 }
 
-// trashClock implements trash.Clock with the request clock.
-type trashClock struct{ t *term }
+// termClock implements trash.Clock and targets.Clock with the request clock.
+type termClock struct{ t *term }
 
-func (c trashClock) Now() time.Duration { return c.t.clock.now() }
+func (c termClock) Now() time.Duration { return c.t.clock.now() }
 
-func (c trashClock) Store(ctx context.Context) { c.t.storeClock(ctx, c.Now()) }
+func (c termClock) Store(ctx context.Context) { c.t.storeClock(ctx, c.Now()) }
 
 func restoreTrashEvent(s *Server, in *metapb.RestoreTrashRequest) events.Event {
 	names := named(in.Path)

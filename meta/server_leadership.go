@@ -48,6 +48,7 @@ func (s leadership) Begin(ctx context.Context, elected *consensus.Term) error {
 	go t.members.run()
 	l := leader.New(t, s.log)
 	served := targets.New(l, s.log)
+	served.Start(alive, termClock{t})
 	l.Watch(served.Duplicates)
 	l.Watch(t.members.duplicates)
 	l.Watch(t.members.votingConditions(t.members.lagging))
@@ -72,7 +73,7 @@ func (s leadership) Begin(ctx context.Context, elected *consensus.Term) error {
 	delivery := events.NewDelivery(l, s.config.Receivers)
 	l.Watch(delivery.Conditions)
 	go delivery.Run(alive)
-	go trash.NewCollector(l, trashClock{t}, s.log).Run(alive)
+	go trash.NewCollector(l, termClock{t}, s.log).Run(alive)
 	s.leader.Store(&leading{l, t.members, served, deciding, scheduled, machines, end})
 	l.Report(events.Event{Code: "leader-changed", Objects: []string{strconv.FormatUint(s.identity.Node, 10)},
 		What: "{is|are} now the leader, at " + s.ClientAddr()})

@@ -100,6 +100,8 @@ const (
 	// ClaimLevel: claims record their names, and refusals have an index (clientClaimTable). A forced
 	// promotion marks its volumes and blocks their writers (Node.taken_over, Tree.writers).
 	ClaimLevel = 15
+	// TemporaryOfflineLevel: a LUN can be offline until a deadline (Lun.offline_until).
+	TemporaryOfflineLevel = 15
 )
 
 // LevelOf returns the level that a cluster needs for a command. Recovered.skip needs none: the

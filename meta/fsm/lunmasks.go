@@ -73,7 +73,7 @@ func (groups hostGroupTable) setLun(c *fsmpb.SetLun) (*fsmpb.Target, error) {
 	if err != nil {
 		return nil, err
 	}
-	l.Offline = c.Lun.GetOffline()
+	l.Offline, l.OfflineUntil = c.Lun.GetOffline(), c.Lun.GetOfflineUntil()
 	if l.Mask, err = groups.checkedMask(c.Lun.GetMask()); err == nil {
 		l.Unblocked, err = initiatorNames(c.Lun.GetUnblocked())
 	}

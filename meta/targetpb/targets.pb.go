@@ -98,6 +98,7 @@ type Lun struct {
 	Offline       bool                   `protobuf:"varint,41,opt,name=offline,proto3" json:"offline,omitempty"`                             // no initiator sees it
 	Unblocked     []string               `protobuf:"bytes,42,rep,name=unblocked,proto3" json:"unblocked,omitempty"`                          // initiators that have removed the disk which had this number before the file
 	Serial        []byte                 `protobuf:"bytes,43,opt,name=serial,proto3" json:"serial,omitempty"`                                // of the volume; in answers only
+	Temporary     bool                   `protobuf:"varint,870,opt,name=temporary,proto3" json:"temporary,omitempty"`                        // it is offline, and the leader will bring it online; in answers only
 	TakenOver     bool                   `protobuf:"varint,880,opt,name=taken_over,json=takenOver,proto3" json:"taken_over,omitempty"`       // the volume's mirror was last promoted by force; in answers only
 	UsedEarlier   uint64                 `protobuf:"varint,890,opt,name=used_earlier,json=usedEarlier,proto3" json:"used_earlier,omitempty"` // bytes of the chunks of the states that the volume had before rollbacks; in answers only
 	unknownFields protoimpl.UnknownFields
@@ -230,6 +231,13 @@ func (x *Lun) GetSerial() []byte {
 		return x.Serial
 	}
 	return nil
+}
+
+func (x *Lun) GetTemporary() bool {
+	if x != nil {
+		return x.Temporary
+	}
+	return false
 }
 
 func (x *Lun) GetTakenOver() bool {
@@ -1876,7 +1884,8 @@ type SetLunRequest struct {
 	Mask          *LunMask               `protobuf:"bytes,4,opt,name=mask,proto3" json:"mask,omitempty"`
 	Unmask        bool                   `protobuf:"varint,5,opt,name=unmask,proto3" json:"unmask,omitempty"` // neither: as it is
 	Offline       *bool                  `protobuf:"varint,6,opt,name=offline,proto3,oneof" json:"offline,omitempty"`
-	Unblock       []string               `protobuf:"bytes,7,rep,name=unblock,proto3" json:"unblock,omitempty"` // added to Lun.unblocked
+	Unblock       []string               `protobuf:"bytes,7,rep,name=unblock,proto3" json:"unblock,omitempty"`        // added to Lun.unblocked
+	Temporary     bool                   `protobuf:"varint,870,opt,name=temporary,proto3" json:"temporary,omitempty"` // offline begins or ends a state that expires, and leaves a permanently offline LUN as it is; needs level 15
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1958,6 +1967,13 @@ func (x *SetLunRequest) GetUnblock() []string {
 		return x.Unblock
 	}
 	return nil
+}
+
+func (x *SetLunRequest) GetTemporary() bool {
+	if x != nil {
+		return x.Temporary
+	}
+	return false
 }
 
 type RegisterTargetRequest struct {
@@ -3494,7 +3510,7 @@ var File_meta_targetpb_targets_proto protoreflect.FileDescriptor
 
 const file_meta_targetpb_targets_proto_rawDesc = "" +
 	"\n" +
-	"\x1bmeta/targetpb/targets.proto\x12\x13pstorage.targets.v1\x1a\x16meta/metapb/meta.proto\"\xb2\x03\n" +
+	"\x1bmeta/targetpb/targets.proto\x12\x13pstorage.targets.v1\x1a\x16meta/metapb/meta.proto\"\xd1\x03\n" +
 	"\x03Lun\x12\x16\n" +
 	"\x06number\x18\x01 \x01(\rR\x06number\x12\x12\n" +
 	"\x04path\x18\x02 \x01(\tR\x04path\x12\x1d\n" +
@@ -3510,7 +3526,8 @@ const file_meta_targetpb_targets_proto_rawDesc = "" +
 	"\x04mask\x18( \x01(\v2\x1c.pstorage.targets.v1.LunMaskR\x04mask\x12\x18\n" +
 	"\aoffline\x18) \x01(\bR\aoffline\x12\x1c\n" +
 	"\tunblocked\x18* \x03(\tR\tunblocked\x12\x16\n" +
-	"\x06serial\x18+ \x01(\fR\x06serial\x12\x1e\n" +
+	"\x06serial\x18+ \x01(\fR\x06serial\x12\x1d\n" +
+	"\ttemporary\x18\xe6\x06 \x01(\bR\ttemporary\x12\x1e\n" +
 	"\n" +
 	"taken_over\x18\xf0\x06 \x01(\bR\ttakenOver\x12\"\n" +
 	"\fused_earlier\x18\xfa\x06 \x01(\x04R\vusedEarlier\"C\n" +
@@ -3676,7 +3693,7 @@ const file_meta_targetpb_targets_proto_rawDesc = "" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x1a\n" +
 	"\brevision\x18\x02 \x01(\x04R\brevision\x12\x16\n" +
 	"\x06number\x18\x03 \x01(\rR\x06number\x12\x12\n" +
-	"\x04size\x18\x04 \x01(\x04R\x04size\"\xe6\x01\n" +
+	"\x04size\x18\x04 \x01(\x04R\x04size\"\x85\x02\n" +
 	"\rSetLunRequest\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x1a\n" +
 	"\brevision\x18\x02 \x01(\x04R\brevision\x12\x16\n" +
@@ -3684,7 +3701,8 @@ const file_meta_targetpb_targets_proto_rawDesc = "" +
 	"\x04mask\x18\x04 \x01(\v2\x1c.pstorage.targets.v1.LunMaskR\x04mask\x12\x16\n" +
 	"\x06unmask\x18\x05 \x01(\bR\x06unmask\x12\x1d\n" +
 	"\aoffline\x18\x06 \x01(\bH\x00R\aoffline\x88\x01\x01\x12\x18\n" +
-	"\aunblock\x18\a \x03(\tR\aunblockB\n" +
+	"\aunblock\x18\a \x03(\tR\aunblock\x12\x1d\n" +
+	"\ttemporary\x18\xe6\x06 \x01(\bR\ttemporaryB\n" +
 	"\n" +
 	"\b_offline\"\x88\x01\n" +
 	"\x15RegisterTargetRequest\x12\x12\n" +

@@ -11466,10 +11466,11 @@ type Lun struct {
 	File          uint64                 `protobuf:"varint,2,opt,name=file,proto3" json:"file,omitempty"`
 	BlockSize     uint32                 `protobuf:"varint,3,opt,name=block_size,json=blockSize,proto3" json:"block_size,omitempty"`
 	ReadOnly      bool                   `protobuf:"varint,4,opt,name=read_only,json=readOnly,proto3" json:"read_only,omitempty"`
-	Kept          bool                   `protobuf:"varint,5,opt,name=kept,proto3" json:"kept,omitempty"`            // the volume outlives the LUN
-	Mask          *LunMask               `protobuf:"bytes,790,opt,name=mask,proto3" json:"mask,omitempty"`           // absent: all initiators of the target see the LUN
-	Offline       bool                   `protobuf:"varint,791,opt,name=offline,proto3" json:"offline,omitempty"`    // no initiator sees it
-	Unblocked     []string               `protobuf:"bytes,792,rep,name=unblocked,proto3" json:"unblocked,omitempty"` // initiators that have removed the disk which had this number before the file
+	Kept          bool                   `protobuf:"varint,5,opt,name=kept,proto3" json:"kept,omitempty"`                                       // the volume outlives the LUN
+	Mask          *LunMask               `protobuf:"bytes,790,opt,name=mask,proto3" json:"mask,omitempty"`                                      // absent: all initiators of the target see the LUN
+	Offline       bool                   `protobuf:"varint,791,opt,name=offline,proto3" json:"offline,omitempty"`                               // no initiator sees it
+	Unblocked     []string               `protobuf:"bytes,792,rep,name=unblocked,proto3" json:"unblocked,omitempty"`                            // initiators that have removed the disk which had this number before the file
+	OfflineUntil  int64                  `protobuf:"varint,870,opt,name=offline_until,json=offlineUntil,proto3" json:"offline_until,omitempty"` // the request clock at which the leader brings it online; 0: never
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -11558,6 +11559,13 @@ func (x *Lun) GetUnblocked() []string {
 		return x.Unblocked
 	}
 	return nil
+}
+
+func (x *Lun) GetOfflineUntil() int64 {
+	if x != nil {
+		return x.OfflineUntil
+	}
+	return 0
 }
 
 type LunMask struct {
@@ -14753,7 +14761,7 @@ const file_meta_fsm_fsmpb_command_proto_rawDesc = "" +
 	"\tPortGroup\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\rR\x02id\x12\x14\n" +
 	"\x05state\x18\x02 \x01(\rR\x05state\x12\x1c\n" +
-	"\tpreferred\x18\x03 \x01(\bR\tpreferred\"\xef\x01\n" +
+	"\tpreferred\x18\x03 \x01(\bR\tpreferred\"\x95\x02\n" +
 	"\x03Lun\x12\x16\n" +
 	"\x06number\x18\x01 \x01(\rR\x06number\x12\x12\n" +
 	"\x04file\x18\x02 \x01(\x04R\x04file\x12\x1d\n" +
@@ -14763,7 +14771,8 @@ const file_meta_fsm_fsmpb_command_proto_rawDesc = "" +
 	"\x04kept\x18\x05 \x01(\bR\x04kept\x122\n" +
 	"\x04mask\x18\x96\x06 \x01(\v2\x1d.pstorage.meta.fsm.v1.LunMaskR\x04mask\x12\x19\n" +
 	"\aoffline\x18\x97\x06 \x01(\bR\aoffline\x12\x1d\n" +
-	"\tunblocked\x18\x98\x06 \x03(\tR\tunblocked\"D\n" +
+	"\tunblocked\x18\x98\x06 \x03(\tR\tunblocked\x12$\n" +
+	"\roffline_until\x18\xe6\x06 \x01(\x03R\fofflineUntil\"D\n" +
 	"\aLunMask\x129\n" +
 	"\x06groups\x18\x01 \x03(\v2!.pstorage.meta.fsm.v1.GroupAccessR\x06groups\"N\n" +
 	"\vGroupAccess\x12\x12\n" +

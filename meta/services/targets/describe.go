@@ -23,7 +23,7 @@ func (s *Service) describe(v *fsm.View, t *fsmpb.Target, sessions bool) *targetp
 	held := false
 	for _, l := range t.Luns {
 		lun := &targetpb.Lun{Number: l.Number, BlockSize: l.BlockSize, ReadOnly: l.ReadOnly, File: l.File, Kept: l.Kept,
-			Mask: maskOut(l.Mask), Offline: l.Offline, Unblocked: l.Unblocked}
+			Mask: maskOut(l.Mask), Offline: l.Offline, Temporary: l.OfflineUntil != 0, Unblocked: l.Unblocked}
 		if f, err := v.File(l.File); err == nil {
 			lun.Path, lun.Size, lun.Disk, lun.Serial = f.Path, f.Node.Size, f.Node.Disk, fsm.SerialOf(v, f)
 			lun.Used = min(f.Counts.Chunks*f.Policy.ChunkSize, f.Node.Size)

@@ -28,14 +28,18 @@ func (s *Service) SetLun(ctx context.Context, in *targetpb.SetLunRequest) (*targ
 			next.Mask = maskIn(in.Mask)
 		}
 		if in.Offline != nil {
-			next.Offline = *in.Offline
+			s.setOffline(next, *in.Offline, in.Temporary)
 		}
 		next.Unblocked = withNames(next.Unblocked, in.Unblock)
 		if err := s.keepsLogins(now, l, next); err != nil {
 			return nil, err
 		}
-		return &fsmpb.Command{Command: &fsmpb.Command_SetLun{SetLun: &fsmpb.SetLun{Name: now.Name, Revision: now.Revision, Lun: next}}}, nil
+		return setLun(now, next), nil
 	})
+}
+
+func setLun(now *current, next *fsmpb.Lun) *fsmpb.Command {
+	return &fsmpb.Command{Command: &fsmpb.Command_SetLun{SetLun: &fsmpb.SetLun{Name: now.Name, Revision: now.Revision, Lun: next}}}
 }
 
 // keepsLogins refuses to replace a LUN, or with nil to remove it, if that would lock initiators out

@@ -26,15 +26,17 @@
 //     LUNs open for writing.
 //   - A removed initiator or LUN counts as unable to write only when the target's node has reported
 //     that, or the target is stopped (access.go).
+//   - A LUN that is temporarily offline comes back online whether or not its client survives. One
+//     that an administrator has taken offline never does (temporary.go).
 //   - Secrets are in the clear only in the answers to Sync, for the accounts of the node's own
 //     targets. The server checks first that the host belongs to the caller (claim.go).
 //
 // Revisions in answers to Sync are digests of the answer: they are the same on every leader,
 // whatever happened in between.
 //
-// Goroutines: those of gRPC's handlers. Locks: Service.mu guards the nodes and the channel that
-// signals changes; the state machine is not read under it, and no other lock is taken while the
-// state machine is read.
+// Goroutines: those of gRPC's handlers, and that of Start. Locks: Service.mu guards the nodes and
+// the channel that signals changes; the state machine is not read under it, and no other lock is
+// taken while the state machine is read.
 package targets
 
 import (
@@ -51,6 +53,7 @@ import (
 	"pstorage/meta/fsm"
 	"pstorage/meta/fsm/fsmpb"
 	"pstorage/meta/leader"
+	"pstorage/meta/monitoring/events"
 	"pstorage/meta/targetpb"
 )
 
@@ -67,6 +70,7 @@ type Leader interface {
 	Key() ([]byte, error)
 	Removing(f *fsm.File, givesWay func(*fsmpb.Holder) bool) (end func(gone bool), err error)
 	ExcludeWriters(ctx context.Context, files fsm.LUNFiles) (end func(), err error)
+	Report(events.Event)
 	Done() <-chan struct{}
 }
 
@@ -76,6 +80,7 @@ type Service struct {
 	leader Leader
 	log    *slog.Logger
 	began  time.Time
+	clock  Clock // set by Start
 
 	mu      sync.Mutex
 	changed chan struct{}     // closed, and replaced, with every change of the registry
