@@ -22,6 +22,9 @@ type SetLUNOptions struct {
 	Groups []string
 	// Offline hides the LUN from all initiators, so that it can be rolled back. It keeps its groups.
 	Offline *bool
+	// Temporary makes Offline begin or end a state that the cluster ends by itself after a minute. A
+	// LUN that was taken offline without it stays offline. It needs fsm.TemporaryOfflineLevel.
+	Temporary bool
 	// Unblock names initiators that have removed the device of an earlier disk with the LUN's number.
 	// They find the LUN with their next rescan.
 	Unblock []string
@@ -57,7 +60,7 @@ func (c *Client) SetLUN(ctx context.Context, target string, number uint32, o Set
 		if len(o.Groups)+len(o.Unblock) == 0 && o.Offline == nil {
 			return nil, Errorf(Invalid, "nothing to change: specify host groups, or take the LUN offline or online")
 		}
-		r := &targetpb.SetLunRequest{Name: iqn, Number: number, Offline: o.Offline, Revision: o.Revision}
+		r := &targetpb.SetLunRequest{Name: iqn, Number: number, Offline: o.Offline, Temporary: o.Temporary, Revision: o.Revision}
 		if r.Unblock, err = parseNamedInitiators(o.Unblock); err != nil {
 			return nil, err
 		}
@@ -66,6 +69,11 @@ func (c *Client) SetLUN(ctx context.Context, target string, number uint32, o Set
 		}
 		if err := c.requireLevel(ctx, fsm.SANLevel, "access rules for single LUNs"); err != nil {
 			return nil, err
+		}
+		if o.Temporary { // an older leader would ignore it
+			if err := c.requireLevel(ctx, fsm.TemporaryOfflineLevel, "temporarily offline LUNs"); err != nil {
+				return nil, err
+			}
 		}
 		r.Unmask = r.Mask == nil && len(o.Groups) > 0
 		t, err := callTargets(ctx, c, fmt.Sprintf("LUN %d of %s", number, iqn), targetpb.TargetsClient.SetLun, r)

@@ -92,6 +92,8 @@ type LUN struct {
 	Offline   bool   `json:"offline,omitempty"`  // an administrator has hidden it from all initiators
 	// Groups are the host groups that see it, as NAME or NAME:ro; nil: all initiators do.
 	Groups *[]string `json:"groups,omitempty"`
+	// Temporary is set if it is offline only for a rollback, and will come online by itself.
+	Temporary bool `json:"-"`
 }
 
 // TotalUsed returns the bytes in the chunks of the LUN and its snapshots, up to its size.
@@ -178,7 +180,7 @@ func NewTarget(t *targetpb.Target, host string) Target {
 	for _, l := range t.GetLuns() {
 		v.LUNs = append(v.LUNs, LUN{l.GetNumber(), l.GetSize(), l.GetUsed(), l.GetUsedEarlier(), online && !l.GetOffline(), l.GetBlockSize(),
 			l.GetReadOnly(), strings.TrimPrefix(l.GetPath(), "/"), l.GetCloneOf(), strings.TrimPrefix(l.GetDisk(), "/"), l.GetKept(),
-			l.GetOffline(), GroupsOf(l.GetMask())})
+			l.GetOffline(), GroupsOf(l.GetMask()), l.GetTemporary()})
 	}
 	for _, s := range t.GetSessions() {
 		v.Sessions = append(v.Sessions, Session{s.GetInitiator(), s.GetAddress(), s.GetSinceUnix(), Time(s.GetSinceUnix()),

@@ -12,6 +12,7 @@ import (
 	"pstorage/admin"
 	"pstorage/admin/views"
 	"pstorage/internal/english"
+	"pstorage/meta/fsm"
 )
 
 // lunTimeout limits each change of a LUN's state. Stopping the dialog does not interrupt those.
@@ -24,6 +25,7 @@ type rollback struct {
 	target     *views.Target // nil: the volume is not a LUN
 	lun        views.LUN
 	initiators []string // that are logged in and see the LUN
+	temporary  bool     // the cluster brings the LUN online if this process dies
 }
 
 func planRollback(ctx context.Context, c *admin.Client, snapshot string) (r rollback, err error) {
@@ -63,9 +65,12 @@ func initiatorsOf(ctx context.Context, c *admin.Client, target string, lun views
 	return slices.Compact(names), err
 }
 
+// staysOffline reports whether an administrator has taken a LUN offline, rather than a rollback.
+func staysOffline(lun views.LUN) bool { return lun.Offline && !lun.Temporary }
+
 // isServed reports whether the volume is a LUN that must be taken offline first.
 func (r rollback) isServed() bool {
-	return r.target != nil && !r.lun.Offline && r.target.State != "stopped" && r.target.Registered
+	return r.target != nil && !staysOffline(r.lun) && r.target.State != "stopped" && r.target.Registered
 }
 
 // Question has a paragraph for each consequence of the rollback.
@@ -75,7 +80,7 @@ func (r rollback) Question() string {
 	lines := []string{plan.Question()}
 	if r.isServed() {
 		lines = append(lines, fmt.Sprintf("LUN %d of %s is taken offline for the rollback, and then brought back online.", r.lun.Number, r.target.IQN))
-	} else if r.lun.Offline {
+	} else if staysOffline(r.lun) {
 		lines = append(lines, fmt.Sprintf("LUN %d of %s stays offline.", r.lun.Number, r.target.IQN))
 	}
 	if n := len(r.initiators); n > 0 {
@@ -160,11 +165,17 @@ func (r rollback) apply(ctx context.Context, t *task) error {
 }
 
 // takeOffline waits for its answer, so that the request cannot take effect after bringOnline.
-func (r rollback) takeOffline(ctx context.Context, t *task) error {
+func (r *rollback) takeOffline(ctx context.Context, t *task) error {
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), lunTimeout)
 	defer cancel()
 	t.progress("taking LUN %d offline", r.lun.Number)
-	_, err := t.admin.SetLUN(ctx, r.target.IQN, r.lun.Number, admin.SetLUNOptions{Offline: new(true), Revision: r.target.Revision})
+	o := admin.SetLUNOptions{Offline: new(true), Temporary: true, Revision: r.target.Revision}
+	_, err := t.admin.SetLUN(ctx, r.target.IQN, r.lun.Number, o)
+	if errors.Is(err, fsm.ErrLevel) { // during an upgrade, only bringOnline ends the state
+		o.Temporary = false
+		_, err = t.admin.SetLUN(ctx, r.target.IQN, r.lun.Number, o)
+	}
+	r.temporary = o.Temporary
 	return err
 }
 
@@ -177,10 +188,15 @@ func (r rollback) bringOnline(ctx context.Context, t *task) error {
 		if !lun.Offline || lun.Number != r.lun.Number { // it was not taken offline, or another user has changed it
 			return nil
 		}
-		_, err = t.admin.SetLUN(ctx, now.IQN, lun.Number, admin.SetLUNOptions{Offline: new(false)})
+		now, err = t.admin.SetLUN(ctx, now.IQN, lun.Number, admin.SetLUNOptions{Offline: new(false), Temporary: r.temporary})
 	}
-	if err != nil {
+	switch _, lun := lunOf([]views.Target{now}, r.lun.Volume); {
+	case err != nil && r.temporary:
+		return fmt.Errorf("LUN %d of %s may still be offline; the cluster brings it online within a minute: %w", r.lun.Number, r.target.IQN, err)
+	case err != nil:
 		return fmt.Errorf("LUN %d of %s may still be offline; bring it online on the target's page: %w", r.lun.Number, r.target.IQN, err)
+	case lun.Offline:
+		return t.result(nil, "LUN %d of %s stays offline, because another user has taken it offline", r.lun.Number, now.IQN)
 	}
 	return t.result(nil, "LUN %d of %s is online again", r.lun.Number, now.IQN)
 }
