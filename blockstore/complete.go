@@ -48,7 +48,7 @@ func (v *Volume) fragmentAnswered(b *batch, f *fragment) {
 	if !f.write {
 		v.copyRead(f)
 	} else if b.now-f.sentAt > slowRequest {
-		v.noteDelay(f.calls, f.sentAt)
+		v.noteDelay(pointersTo(f.calls), f.sentAt)
 	}
 	ch.mu.Lock()
 	var ready fragmentList

@@ -12,6 +12,7 @@ import (
 type exchange struct {
 	calls []*call
 	wg    sync.WaitGroup
+	now   func() int64
 }
 
 // add prepares a call to a server.
@@ -32,6 +33,7 @@ func (x *exchange) run(v *Volume) {
 		return
 	}
 	b := v.newBatch()
+	x.now = v.c.now
 	x.wg.Add(len(x.calls))
 	for _, c := range x.calls {
 		c.begin(c.vs, int64(len(c.Data)), true)
@@ -44,7 +46,9 @@ func (x *exchange) run(v *Volume) {
 // CompleteCalls implements wire.Completer.
 func (x *exchange) CompleteCalls(calls []*wire.Call) {
 	for _, w := range calls {
-		w.Owner.(*call).end()
+		c := w.Owner.(*call)
+		c.end()
+		c.answered = x.now()
 	}
 	x.wg.Add(-len(calls))
 }

@@ -123,7 +123,7 @@ func (f *flusher) CompleteCalls(calls []*wire.Call) {
 	f.mu.Lock()
 	f.latest = calls[len(calls)-1].Owner.(*call).vs
 	if now-f.began > slowRequest {
-		f.v.noteDelay(f.calls, f.began)
+		f.v.noteDelay(pointersTo(f.calls), f.began)
 	}
 	switch {
 	case !f.checkAnswers():

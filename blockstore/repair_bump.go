@@ -39,7 +39,9 @@ func (v *Volume) bumpOn(bumps map[*volumeServer][]*chunkState, versions map[*chu
 	for vs, list := range bumps {
 		about[first.add(v, vs, v.bumpCall(list, versions))] = list
 	}
+	sent := v.c.now()
 	first.run(v)
+	v.noteDelay(first.calls, sent)
 	for _, c := range first.calls {
 		list := about[c]
 		switch {

@@ -1,6 +1,7 @@
 package blockstore
 
 import (
+	"cmp"
 	"slices"
 	"sync"
 	"time"
@@ -12,12 +13,14 @@ import (
 // flush then waits for it. The client reports such a straggler, and the leader drops its replicas
 // unless its load explains the delays.
 const (
-	// A server delays a write or flush if it answers at least slowRequest after all others, and
-	// takes stragglerFactor times as long.
+	// A server delays a write, flush or version bump if it answers at least slowRequest after all
+	// others, and takes stragglerFactor times as long.
 	stragglerFactor = 5
 	// It is a straggler after stragglerTime of such delays, with no pause of stragglerPause or more.
-	stragglerTime  = int64(20 * time.Second)
+	// Each counts for at most maxDelay, so that a single stall drops nothing.
+	stragglerTime  = int64(10 * time.Second)
 	stragglerPause = int64(15 * time.Second)
+	maxDelay       = stragglerTime / 2
 )
 
 // delays adds up the time for which a server alone has kept this client's requests waiting.
@@ -35,25 +38,32 @@ func (d *delays) add(from, to int64) bool {
 	if from-d.end >= stragglerPause {
 		d.total = 0
 	}
-	d.total += max(to-max(from, d.end), 0)
+	d.total += min(max(to-max(from, d.end), 0), maxDelay)
 	d.end = max(d.end, to)
 	return d.total >= stragglerTime
 }
 
-// noteDelay checks the answered calls of a write or flush for a server that has delayed it.
-func (v *Volume) noteDelay(calls []call, sent int64) {
-	last, others := &calls[0], int64(0)
-	for i := 1; i < len(calls); i++ {
-		others = max(others, min(calls[i].answered, last.answered))
-		if calls[i].answered > last.answered {
-			last = &calls[i]
-		}
+// noteDelay checks answered calls that were sent together for a server that has delayed them. It
+// ignores failed calls, so that the timeout of one server does not excuse another.
+func (v *Volume) noteDelay(calls []*call, sent int64) {
+	calls = slices.DeleteFunc(slices.Clone(calls), func(c *call) bool { return !c.succeeded() })
+	if len(calls) < 2 {
+		return
 	}
-	delayed := len(calls) > 1 && last.answered-others >= slowRequest && last.answered-sent >= stragglerFactor*(others-sent)
-	if delayed && last.succeeded() && last.vs.link.delays.add(others, last.answered) {
+	slices.SortFunc(calls, func(a, b *call) int { return cmp.Compare(b.answered, a.answered) })
+	last, others := calls[0], calls[1].answered
+	delayed := last.answered-others >= slowRequest && last.answered-sent >= stragglerFactor*(others-sent)
+	if delayed && last.vs.link.delays.add(others, last.answered) {
 		last.vs.straggles.Store(true)
 		v.wakeRepair()
 	}
+}
+
+func pointersTo(calls []call) (all []*call) {
+	for i := range calls {
+		all = append(all, &calls[i])
+	}
+	return all
 }
 
 // dropStragglers asks the leader to drop stragglers from the chunks that can spare them, and to

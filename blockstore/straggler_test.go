@@ -54,14 +54,49 @@ func TestOnlyAPersistentStragglerIsDropped(t *testing.T) {
 	}
 }
 
+// A version bump is on the path of every write that follows the failure of another server.
+func TestAStragglerIsDroppedAfterTwoLongDelays(t *testing.T) {
+	for name, bump := range map[string]bool{"two flushes": false, "a bump and a flush": true} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				k := newCluster(4, testSize, 4, 2)
+				v := k.written(t, OpenOptions{})
+				defer k.end(v)
+				straggler, other := k.meta.server(k.insync(0)[0]), k.meta.server(k.insync(0)[1])
+				slow := func(op wire.Op) { straggler.takes(op, func() time.Duration { return 6 * time.Second }) }
+				write := blocktest.Write(0, blocktest.Bytes(1, block.Size))
+				if bump {
+					slow(wire.OpBump)
+					other.set(func() { other.mute = true })
+				} else {
+					blocktest.Must(t, v, write)
+					slow(wire.OpFlush)
+					blocktest.Must(t, v, &block.Request{Op: block.Flush})
+				}
+				for range 2 { // a single write would take its flush along (flush_ahead.go)
+					blocktest.Must(t, v, blocktest.Write(0, write.Data))
+				}
+				if !slices.Contains(k.insync(0), straggler.id) {
+					t.Fatal("one delay has made a straggler")
+				}
+				slow(wire.OpFlush)
+				blocktest.Must(t, v, &block.Request{Op: block.Flush})
+				if synctest.Wait(); slices.Contains(k.insync(0), straggler.id) {
+					t.Error("the straggler is still a member")
+				}
+			})
+		})
+	}
+}
+
 func TestOverlappingDelaysCountOnce(t *testing.T) {
 	var d delays
 	for range 32 {
-		if d.add(0, stragglerTime-1) {
+		if d.add(0, 2*stragglerTime) {
 			t.Fatal("one delay of 32 requests makes a straggler")
 		}
 	}
-	if !d.add(1, stragglerTime) {
+	if !d.add(1, 3*stragglerTime) {
 		t.Error("the delays do not add up")
 	}
 }

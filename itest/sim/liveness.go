@@ -19,7 +19,7 @@ const (
 	// livenessOfflineTimeout exceeds pauseLimit, so that a wait for it is noticed.
 	livenessOfflineTimeout = 50 * time.Second
 	// slowDiskDelay is how long a slow disk may stay in use: clients wait 20 s for one request, and
-	// report the server after 20 s of delays.
+	// report the server after two such delays at the latest.
 	slowDiskDelay = 40 * time.Second
 	// clearDelay is how long a condition may outlast its cause.
 	clearDelay = time.Minute

@@ -10,7 +10,7 @@ const (
 )
 
 // stragglerHoldDowns is the step at which a straggler's hold-downs begin: about ten minutes. The
-// earlier steps are too short, because clients need 20 s to recognize it again.
+// earlier steps are too short, because clients need 10 s or more to recognize it again.
 const stragglerHoldDowns = 4
 
 // Busy reports whether a server's load can explain slow answers. It is true if the load is unknown.
