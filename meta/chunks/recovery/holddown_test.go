@@ -255,3 +255,27 @@ func TestAServerKeepsIdleChunksUnlessItStaysUpAndUnreachable(t *testing.T) {
 		}
 	})
 }
+
+// A straggler was compared with its peers, so the client's network does not explain its delays.
+func TestAStragglerStaysExcludedWhateverItsClientsPathsDo(t *testing.T) {
+	for name, later := range map[string]func(*testing.T, *scene){
+		"the client complains of another host": func(t *testing.T, c *scene) { c.complain(t, 3) },
+		"the client reconnects to it": func(t *testing.T, c *scene) {
+			if _, err := c.Leader().Renew(t.Context(), &metapb.RenewRequest{Client: c.v.ID, Regained: c.ids(2)}); err != nil {
+				t.Fatal(err)
+			}
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			play(t, func(t *testing.T, c *scene) {
+				c.Config("mds.wd.rebalance", "0")
+				c.add(1)
+				if !c.straggles(t, 2, &metapb.Activity{Io: &metapb.IO{Writes: 1}}) {
+					t.Fatal("the straggler was not dropped")
+				}
+				later(t, c)
+				c.Never(time.Minute, "the straggler is used again", func() bool { return c.member(2) })
+			})
+		})
+	}
+}

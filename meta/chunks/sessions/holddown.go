@@ -38,6 +38,7 @@ type HoldDown struct {
 
 	process   uint64 // incarnation; a new process gets replicas at once
 	earlyEnds int
+	straggler bool // its disk is slow, whatever the network does
 }
 
 func (h *HoldDown) length() time.Duration {
@@ -60,38 +61,45 @@ type holdDowns struct {
 }
 
 // Unanswered notes that a client on a host gets no answer from a server, and has dropped it.
-func (r *Registry) Unanswered(server uint32, client string) { r.holdDown(server, client, 1) }
+func (r *Registry) Unanswered(server uint32, client string) { r.holdDown(server, client, false) }
 
-// holdDown begins the next hold-down of a server, which is at least the one with the number first.
-func (r *Registry) holdDown(server uint32, client string, first int) {
+// holdDown begins the next hold-down of a server. A straggler was compared with its peers, so the
+// client's own network cannot be the cause.
+func (r *Registry) holdDown(server uint32, client string, straggler bool) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	now, s := time.Now(), r.sessions[server]
-	if s == nil || !s.Up() || now.Sub(s.lastContact()) > recentContact {
+	if s == nil || !s.Up() || now.Sub(s.lastContact()) > recentContact || !straggler && !r.believe(server, client, now) {
 		return
-	}
-	r.complain(server, client, now)
-	if r.atFault(client) {
-		for s := range r.holds.complaints[client] {
-			if !r.confirmed(s, client) {
-				delete(r.holds.servers, s)
-			}
-		}
-		if !r.confirmed(server, client) {
-			return
-		}
 	}
 	h := r.holds.servers[server]
 	switch {
 	case h == nil || h.forgotten(now):
 		h = &HoldDown{Since: now}
 		r.holds.servers[server] = h
-	case now.Before(h.Until): // another complaint of the same incident
+	case now.Before(h.Until) && (h.straggler || !straggler): // another complaint of the same incident
 		return
 	}
-	h.Times = max(h.Times+1, first)
-	h.Until, h.Client, h.process = now.Add(h.length()), client, s.Incarnation
+	if h.Times++; straggler {
+		h.Times = max(h.Times, stragglerHoldDowns)
+	}
+	h.Until, h.Client, h.process, h.straggler = now.Add(h.length()), client, s.Incarnation, straggler
 	r.log.Warn("chunk server is not responding to clients; suspending placement on it", "server", server, "client", client, "times", h.Times, "for", h.length())
+}
+
+// believe records a complaint, and reports whether the server is at fault. If the client is, it
+// ends the hold-downs that only this client has caused. Called with mu held.
+func (r *Registry) believe(server uint32, client string, now time.Time) bool {
+	r.complain(server, client, now)
+	if !r.atFault(client) {
+		return true
+	}
+	for s := range r.holds.complaints[client] {
+		if h := r.holds.servers[s]; h != nil && !h.straggler && !r.confirmed(s, client) {
+			delete(r.holds.servers, s)
+		}
+	}
+	return r.confirmed(server, client)
 }
 
 // Regained ends the hold-downs that a client has caused, because its path to those servers was
@@ -104,7 +112,7 @@ func (r *Registry) Regained(servers []uint32, client string) {
 	defer r.mu.Unlock()
 	for _, server := range servers {
 		h, now := r.holds.servers[server], time.Now()
-		if h != nil && h.Client == client && now.Before(h.Until) && h.earlyEnds < maxEarlyEnds {
+		if h != nil && !h.straggler && h.Client == client && now.Before(h.Until) && h.earlyEnds < maxEarlyEnds {
 			h.Until, h.earlyEnds = now, h.earlyEnds+1
 			r.log.Info("chunk server is reachable again; resuming placement on it", "server", server, "client", client)
 		}

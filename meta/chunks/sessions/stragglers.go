@@ -26,5 +26,5 @@ func (s *Session) Busy() bool {
 
 // Straggles notes that a client on a host has dropped a server that keeps delaying its writes.
 func (r *Registry) Straggles(server uint32, client string) {
-	r.holdDown(server, client, stragglerHoldDowns)
+	r.holdDown(server, client, true)
 }
