@@ -279,3 +279,16 @@ func TestAStragglerStaysExcludedWhateverItsClientsPathsDo(t *testing.T) {
 		})
 	}
 }
+
+// The holder of another volume may not have tried that server yet, and would drop the moved replica.
+func TestRebalancingAvoidsAServerThatLatelyFailedItsClients(t *testing.T) {
+	play(t, func(t *testing.T, c *scene) {
+		c.Config("mds.wd.rebalance", "0")
+		c.add(1)
+		c.complain(t, 3)
+		time.Sleep(time.Minute) // beyond the hold-down
+		c.Config("mds.wd.rebalance", "1")
+		c.Never(5*time.Minute, "a replica moves there", func() bool { return c.pullCount(3) > 0 })
+		c.Within(10*time.Minute, "the complaint is forgotten", func() bool { return c.pullCount(3) > 0 })
+	})
+}

@@ -104,7 +104,7 @@ func (b *balancer) findOpen() {
 			crowded = append(crowded, c.Server)
 		case verdict == balance.Busy, b.targets[c.Server] >= moveWindow:
 			b.waiting = true
-		case b.sessions.Unproven(c.Server): // if it keeps crashing, a move would trade a good replica for a bad one
+		case b.sessions.Unproven(c.Server), b.sessions.Unreliable(c.Server): // a move might trade a good replica for a bad one
 			b.waiting = true
 		default:
 			b.open = append(b.open, c)
