@@ -16,7 +16,7 @@ import (
 const (
 	// pauseLimit is the longest pause that guests tolerate.
 	pauseLimit = 30 * time.Second
-	// livenessOfflineTimeout exceeds pauseLimit, so that a wait for it is noticed.
+	// livenessOfflineTimeout exceeds every guestLimit, so that a wait for it is noticed.
 	livenessOfflineTimeout = 50 * time.Second
 	// slowDiskDelay is how long a slow disk may stay in use: clients wait 20 s for one request, and
 	// report the server after two such delays at the latest.
@@ -144,13 +144,23 @@ func (l *liveness) failHost(g *steadyGuest, blackout bool) {
 	l.broken.impair(name, isMDS, impairment{cut: true})
 }
 
+// guestLimit returns how long a guest may pause. If another chunk server fails too, a slow disk may
+// hold a replica that its chunk cannot spare. The drop of the other server then costs a bump and a
+// repeated write on that disk.
+func (l *liveness) guestLimit() time.Duration {
+	if l.broken.has(faultSlowDisk) && len(l.broken.servers) > 1 {
+		return pauseLimit + 2*longOutage
+	}
+	return pauseLimit
+}
+
 // limit returns how long a volume may take to serve again. After a power failure, a missing server
 // may have cached writes that the others have lost.
 func (l *liveness) limit(v *volume) time.Duration {
 	if l.broken.blackout && l.cached[v] {
 		return pauseLimit + livenessOfflineTimeout
 	}
-	return pauseLimit
+	return l.guestLimit()
 }
 
 // operationLimit returns how long an administrator's operation may take. Unlike a guest's request,
@@ -170,7 +180,7 @@ func (l *liveness) serve() error {
 	defer watching.Wait()
 	defer cancel()
 	for _, g := range l.guests {
-		watching.Go(func() { g.watch(ctx, struck.Add(l.limit(g.v))) })
+		watching.Go(func() { g.watch(ctx, struck.Add(l.limit(g.v)), l.guestLimit()) })
 	}
 	if l.broken.blackout {
 		watching.Go(func() { l.endUnlimitedWaits(ctx) })

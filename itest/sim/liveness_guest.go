@@ -91,10 +91,10 @@ func (u *user) succeeds(request func()) bool {
 	return u.successes.Load() > before
 }
 
-// watch reports a pause of more than pauseLimit that lasts beyond a deadline.
-func (g *steadyGuest) watch(ctx context.Context, deadline time.Time) {
+// watch reports a pause of more than limit that lasts beyond a deadline.
+func (g *steadyGuest) watch(ctx context.Context, deadline time.Time, limit time.Duration) {
 	for s := g.host.s; ctx.Err() == nil && !s.hasFound(); time.Sleep(time.Second) {
-		if time.Now().After(later(deadline, time.Unix(0, g.progress.Load()).Add(pauseLimit))) {
+		if time.Now().After(later(deadline, time.Unix(0, g.progress.Load()).Add(limit))) {
 			s.wrong("the guest of %s on %s makes no progress", g.v.path, g.host.name)
 		}
 	}
