@@ -35,7 +35,7 @@ func (l *Leader) GetChunks(ctx context.Context, in *metapb.GetChunksRequest) (*m
 		if err != nil {
 			return err
 		}
-		out.Servers, out.Losses, out.Unheard = l.serversForClient(v), f.Node.Losses, f.Node.Unheard
+		out.Servers, out.Losses, out.Unheard = l.sessions.ForClient(l.servers(v)), f.Node.Losses, f.Node.Unheard
 		if in.Info {
 			out.Info = infoForReader(v, f, in)
 		}

@@ -174,17 +174,6 @@ func (l *Leader) servers(v *fsm.View) (out []*metapb.Server) {
 	return out
 }
 
-// serversForClient is servers for a client, which drops the replicas of a server that is down.
-func (l *Leader) serversForClient(v *fsm.View) []*metapb.Server {
-	all := l.servers(v)
-	for _, s := range all {
-		if s.State == metapb.Server_INACTIVE && l.sessions.FollowingLeader(s.Id) {
-			s.State = metapb.Server_UNKNOWN
-		}
-	}
-	return all
-}
-
 // members describes the chunk servers that have replicas of the chunks.
 func (l *Leader) members(v *fsm.View, chunks []*metapb.Chunk) (out []*metapb.Server) {
 	set, used := config.Parse(v.Config()), map[uint32]bool{}

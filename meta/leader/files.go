@@ -114,7 +114,7 @@ func (l *Leader) open(ctx context.Context, in *metapb.OpenRequest, judge func(*f
 	l.sessions.Publish(g.Ended).Wait(wait)
 	out := &metapb.OpenReply{File: info(g.File), Epoch: g.File.Node.Epoch, DataEpoch: g.File.Node.DataEpoch, LeaseMs: LeaseTime.Milliseconds(),
 		WasClean: g.WasClean}
-	err = l.View(func(v *fsm.View) error { out.Servers = l.serversForClient(v); return nil })
+	err = l.View(func(v *fsm.View) error { out.Servers = l.sessions.ForClient(l.servers(v)); return nil })
 	return out, Status(err)
 }
 
@@ -216,7 +216,7 @@ func (l *Leader) Renew(ctx context.Context, in *metapb.RenewRequest) (*metapb.Re
 	if len(mine) > 0 { // before the verification, because a drop may be on its way
 		l.sessions.Paths.Report(in.Client, in.Unreachable)
 	}
-	if l.leases.renew(mine) {                          // a grant is under way; the client asks again before its lease ends
+	if l.leases.renew(mine) { // a grant is under way; the client asks again before its lease ends
 		return nil, Status(ErrNotYet)
 	}
 	if err := l.Verify(ctx); err != nil {

@@ -1,6 +1,10 @@
 package sessions
 
-import "time"
+import (
+	"time"
+
+	"pstorage/meta/metapb"
+)
 
 // reconnectGrace covers a client's pause between two dials, and one dial.
 const reconnectGrace = 2 * time.Second
@@ -9,10 +13,18 @@ const reconnectGrace = 2 * time.Second
 // than comeback, so that a failover after the loss of the leader's host waits for no dead server.
 const followTime = time.Second
 
-// FollowingLeader reports whether a server is probably running, although it is not yet attached to
-// this leader.
-func (r *Registry) FollowingLeader(server uint32) bool {
-	return time.Since(r.started) < followTime && r.inherited[server] == 0 && r.MayComeBack(server)
+// ForClient marks the servers as unknown that are probably running, but not yet attached to this
+// leader. A client would drop the replicas of a server that is said to be down.
+func (r *Registry) ForClient(servers []*metapb.Server) []*metapb.Server {
+	if time.Since(r.started) >= followTime {
+		return servers
+	}
+	for _, s := range servers {
+		if s.State == metapb.Server_INACTIVE && r.inherited[s.Id] == 0 && r.MayComeBack(s.Id) {
+			s.State = metapb.Server_UNKNOWN
+		}
+	}
+	return servers
 }
 
 // Reconnecting reports whether the holder of a file must try a server again before it may drop the
