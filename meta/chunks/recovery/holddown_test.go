@@ -280,7 +280,7 @@ func TestAStragglerStaysExcludedWhateverItsClientsPathsDo(t *testing.T) {
 	}
 }
 
-// The holder of another volume may not have tried that server yet, and would drop the moved replica.
+// A holder that has not tried that server yet would drop the moved replica.
 func TestRebalancingAvoidsAServerThatLatelyFailedItsClients(t *testing.T) {
 	play(t, func(t *testing.T, c *scene) {
 		c.Config("mds.wd.rebalance", "0")

@@ -170,7 +170,7 @@ func (p *planner) fill(k fsm.ChunkKey, c *fsm.Chunk, f *fsm.File) {
 	}
 }
 
-// tiers returns the sets of candidates to choose from in turn. Servers that the file's holder cannot
+// tiers returns the sets of candidates to choose from in turn. Servers that the holder cannot
 // reach come last, and for a chunk that can be written, only once they are no longer awaited.
 // Writes wait for an urgent chunk, so it first tries the servers on which it has not just failed,
 // and also those that are held down.
