@@ -49,6 +49,7 @@ func (m *membership) handOverIfUnreachable() {
 		pause = min(2*previous.pause, maxUnreachablePause)
 	}
 	m.t.unreachable.Store(&unreachableHandover{time.Now(), pause})
+	m.t.stranded.yield(maxStranded) // so that no complaint calls it back while the fault lasts
 	m.t.log.Warn("no other voter can reach this leader's client port; check the firewall and the MTU", "address", m.t.ClientAddr())
 	// A transfer fails if a pending entry or a TLS handshake needs a large packet.
 	if err := m.t.node.TransferLeadership(); err != nil && m.t.node.Leads() {

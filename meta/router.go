@@ -123,7 +123,9 @@ func (m metaService) SetConfig(ctx context.Context, in *metapb.SetConfigRequest)
 
 // Members is answered by every server, as far as it knows the members.
 func (m metaService) Members(ctx context.Context, in *metapb.MembersRequest) (*metapb.MembersReply, error) {
-	if caller, known := grpcpeer.FromContext(ctx); known && in.Unreachable != "" && in.Unreachable == m.server.leaderAddress() {
+	// A complaint from this host does not count, because its own link may be the broken one.
+	caller, known := grpcpeer.FromContext(ctx)
+	if known && in.Unreachable != "" && in.Unreachable == m.server.leaderAddress() && hostOf(caller.Addr) != hostOf(caller.LocalAddr) {
 		m.server.stranded.note(hostOf(caller.Addr), in.Unreachable)
 	}
 	return m.server.members()

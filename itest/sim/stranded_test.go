@@ -97,3 +97,33 @@ func TestAnUnreachableLeaderThatIsElectedAgainHandsOverAgain(t *testing.T) {
 		}
 	})
 }
+
+// dropLargePacketsTo leaves a metadata server with Raft's heartbeats, and little else.
+func (s *stage) dropLargePacketsTo(m *mds) {
+	s.net.impair(impairment{mtu: tinyMTU, affects: func(from, to string) bool { return to == m.name && from != to }})
+}
+
+// Its host cannot call the leader, but reaches the server on the same host.
+func TestAFollowerWithABrokenLinkGetsNoLeadership(t *testing.T) {
+	playWithoutFindings(t, 1, func(s *stage) {
+		time.Sleep(voting)
+		broken := s.mds[(slices.Index(s.mds, s.leader())+1)%len(s.mds)]
+		s.dropLargePacketsTo(broken)
+		for end := time.Now().Add(2 * time.Minute); time.Now().Before(end); time.Sleep(pollInterval) {
+			s.within(0, "another server leads", func() bool { return s.leader() != broken })
+		}
+	})
+}
+
+func TestALeaderThatNoVoterReachedIsNotCalledBackForOneHost(t *testing.T) {
+	playWithoutFindings(t, 1, func(s *stage) {
+		time.Sleep(voting)
+		broken, lonely := s.leader(), s.open(s.volumes[0], nil)
+		s.sever(oneOf(lonely.p.host.name), func(name string) bool { return isMDS(name) && name != broken.name })
+		s.dropLargePacketsTo(broken)
+		s.within(pauseLimit, "another server leads", func() bool { return s.leader() != broken })
+		for end := time.Now().Add(2 * time.Minute); time.Now().Before(end); time.Sleep(pollInterval) {
+			s.within(0, "another server still leads", func() bool { return s.leader() != broken })
+		}
+	})
+}
