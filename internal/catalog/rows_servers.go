@@ -77,7 +77,7 @@ var (
 		Code: "chunk-server-unanswering", System: Metadata, Severities: []Severity{Degraded, Warning}, Runbook: "troubleshooting/partition.md",
 		Meaning: "The leader can reach a chunk server, but clients get no response from it in time.",
 		Remedy:  "check the disk's latency and free space, the host's load, and the network. A restarted chunk server is used again immediately",
-		Event:   Event{Ended: "{responds|respond} to clients again"},
+		Event:   Event{Ended: "{is|are} no longer reported as unresponsive to clients"},
 	})
 	ChunkServerFailing = define(Row{
 		Code: "chunk-server-failing", System: Metadata, Severities: []Severity{Degraded}, Runbook: "troubleshooting/replace-disk.md",
