@@ -96,7 +96,8 @@ func lunOrigin(l views.LUN) string {
 }
 
 func lunAccess(l views.LUN) string {
-	return yesNo(l.IsOpen(), "", ", Groups: "+strings.Join(l.GroupList(), " ")) + yesNo(l.Offline, ", taken offline", "")
+	return yesNo(l.IsOpen(), "", ", Groups: "+strings.Join(l.GroupList(), " ")) +
+		yesNo(l.Offline, yesNo(l.Temporary, ", offline for a rollback for up to a minute", ", taken offline"), "")
 }
 
 // HostGroupTable writes a line for each host group.

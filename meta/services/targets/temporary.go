@@ -99,6 +99,6 @@ func (s *Service) bringOnline(ctx context.Context, name string, number uint32) {
 		s.log.Warn("cannot bring a temporarily offline LUN online", "target", name, "lun", number, "error", err)
 	} else if expired {
 		s.leader.Report(events.Event{Code: "target-changed", Objects: []string{name},
-			What: fmt.Sprintf("LUN %d was brought back online, because the console had not done so within a minute", number)})
+			What: fmt.Sprintf("LUN %d was brought back online after an interrupted rollback; check whether it has the snapshot's data", number)})
 	}
 }
