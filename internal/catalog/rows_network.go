@@ -7,13 +7,13 @@ const checkLink = "check the host's cable, switch port and load (ethtool, ip -s 
 // Conditions of the network.
 var (
 	ClientUnreachable = define(Row{
-		Code: "client-unreachable", System: Network, Severities: []Severity{Degraded}, Runbook: "troubleshooting/partition.md",
+		Code: "client-unreachable", System: Network, Severities: []Severity{Degraded}, Runbook: "troubleshooting/server-down.md",
 		Meaning: "One client cannot reach chunk servers that others can.",
 		Remedy:  "check the load and the network of the host, and the disks of these chunk servers",
 		Event:   Event{Ended: "{reaches|reach} the chunk servers again"},
 	})
 	ChunkServerUnreachable = define(Row{
-		Code: "chunk-server-unreachable", System: Network, Severities: []Severity{Degraded}, Runbook: "troubleshooting/partition.md",
+		Code: "chunk-server-unreachable", System: Network, Severities: []Severity{Degraded}, Runbook: "troubleshooting/server-down.md",
 		Meaning: "A chunk server sends heartbeats, but another host cannot connect to its data port.",
 		Remedy:  "allow all traffic between the hosts, and check their routes",
 		Event:   Event{Level: Error, Ended: "the data port is no longer blocked"},

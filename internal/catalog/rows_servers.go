@@ -74,10 +74,10 @@ var (
 		Event: Event{Ended: "{has|have} returned or been removed"},
 	})
 	ChunkServerUnanswering = define(Row{
-		Code: "chunk-server-unanswering", System: Metadata, Severities: []Severity{Degraded, Warning}, Runbook: "troubleshooting/partition.md",
+		Code: "chunk-server-unanswering", System: Metadata, Severities: []Severity{Degraded, Warning}, Runbook: "troubleshooting/server-down.md",
 		Meaning: "The leader can reach a chunk server, but clients get no response from it in time.",
 		Remedy:  "check the disk's latency and free space, the host's load, and the network. A restarted chunk server is used again immediately",
-		Event:   Event{Ended: "{is|are} no longer reported as unresponsive to clients"},
+		Event:   Event{HiddenBy: []string{"client-unreachable"}, Ended: "{is|are} no longer reported as unresponsive to clients"},
 	})
 	ChunkServerFailing = define(Row{
 		Code: "chunk-server-failing", System: Metadata, Severities: []Severity{Degraded}, Runbook: "troubleshooting/replace-disk.md",

@@ -3,6 +3,7 @@ package status
 import (
 	"slices"
 
+	"pstorage/meta/chunks/sessions"
 	"pstorage/meta/fsm"
 )
 
@@ -101,6 +102,11 @@ func (sv *surveyor) unusable(server uint32) bool {
 	return sv.sessions.Get(server) == nil || sv.sessions.Held(server)
 }
 
+// brokenPaths returns the running servers that the holder of a file cannot reach.
+func brokenPaths(r *sessions.Registry, v *fsm.View, file uint64) sessions.BrokenPaths {
+	return r.Paths.Broken(v.Node(file).GetHolder().GetId())
+}
+
 // awaited adds those of a chunk's servers that are unusable.
 func (sv *surveyor) awaited(servers []uint32, a *Degradation) {
 	for _, s := range servers {
@@ -121,9 +127,9 @@ func (sv *surveyor) countFormers(v *fsm.View, out map[uint64]Degradation) {
 	seen := 0
 	v.Watch(0, fsm.ChunkKey{}, func(_ int, k fsm.ChunkKey) bool {
 		if seen++; v.Chunk(k, &c) {
-			a := out[k.File]
+			a, broken := out[k.File], brokenPaths(sv.sessions, v, k.File)
 			for _, f := range c.Former {
-				if sv.unusable(f.Server) && !f.Corrupt {
+				if (sv.unusable(f.Server) || broken.Has(f.Server)) && !f.Corrupt {
 					a.await(f.Server)
 				}
 			}

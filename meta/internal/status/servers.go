@@ -98,6 +98,7 @@ func (k *Checks) unanswering(server uint32, broken map[string]sessions.BrokenPat
 		if broken[host].Has(server) && !k.Sessions.OnSeveralHosts(broken[host]) {
 			c.Code, c.Since = catalog.ChunkServerUnanswering, broken[host][server]
 			c.What = fmt.Sprintf("{sends|send} heartbeats but cannot be reached from %s. The volumes in use there prefer other chunk servers", host)
+			c.Advice = "allow all traffic between the hosts, and check their routes and MTU"
 			return true
 		}
 	}

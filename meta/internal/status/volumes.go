@@ -178,7 +178,8 @@ func (j *volumeJudge) replicas(n fsm.Counts, a Degradation) bool {
 
 // stopped returns the unusable servers without those that are running but excluded.
 func (j *volumeJudge) stopped(unusable []uint32) []uint32 {
-	return slices.DeleteFunc(slices.Clone(unusable), func(id uint32) bool { return j.sessions.Get(id) != nil && j.sessions.Held(id) })
+	broken := brokenPaths(j.sessions, j.v, j.file)
+	return slices.DeleteFunc(slices.Clone(unusable), func(id uint32) bool { return broken.Has(id) || j.sessions.Get(id) != nil && j.sessions.Held(id) })
 }
 
 // reportClones passes a lack of replicas on to the clones of the current file. It does not name the
@@ -227,8 +228,12 @@ func (j *volumeJudge) offlineChunks(a Degradation, down []uint32) health.Conditi
 
 // lacking adds to a condition why replicas are missing, and what to do about it.
 func (j *volumeJudge) lacking(down []uint32, c health.Condition) health.Condition {
-	short := j.places.shortage(j.policy, j.policy.Norm)
+	short, broken := j.places.shortage(j.policy, j.policy.Norm), brokenPaths(j.sessions, j.v, j.file)
 	switch c.Stuck = j.places.under(j.policy).notFull < int(j.policy.Norm); {
+	case len(down) > 0 && c.Severity == health.Degraded && !slices.ContainsFunc(down, func(id uint32) bool { return !broken.Has(id) }):
+		c.What += ". The missing replicas are on " + serverNames(down) + ", which the front end cannot reach"
+		c.Advice = "check the network between these hosts. After " + english.Duration(config.Parse(j.v.Config()).OfflineAfter) +
+			" without a path, the replicas are rebuilt on other chunk servers"
 	case len(down) > 0:
 		c.What += ". The missing replicas are on " + serverNames(down)
 		c.Advice = "check the disk and the network of " + serverNames(down) + english.Agree(len(down), ", and restart {it|them} to end the exclusion")
