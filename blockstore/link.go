@@ -35,6 +35,7 @@ type link struct {
 	unresponsive  atomic.Bool   // dead because it left calls without an answer in several sessions
 	absent        atomic.Bool   // the last dial has failed, so no call can wait for the server
 	failures      atomic.Int64  // consecutive dials or probes that have failed
+	failingSince  atomic.Int64  // the first of those, on the client's clock
 	regained      atomic.Bool   // the session follows an outage of the network path
 	redial        chan struct{} // asks for a dial now
 	shortSessions int           // consecutive sessions that ended soon, or in silence
@@ -125,9 +126,7 @@ func (l *link) run(ctx context.Context) {
 			err = s.probe(ctx)
 		}
 		if err != nil {
-			if l.failures.Add(1) == 1 {
-				l.c.renewSoon() // recovery reacts to the drop at once, and should know of the path by then
-			}
+			l.noteFailure()
 			if l.become(linkDead) && ctx.Err() == nil {
 				l.c.log.Warn("chunk server unreachable", "server", l.id, "error", err)
 			}

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"pstorage/cs/wire"
+	"pstorage/meta/metapb"
 )
 
 // A network path that passes only small packets, or loses many, lets sessions start and pings pass.
@@ -70,15 +71,25 @@ func (c *Client) regained() (servers []uint32) {
 	return servers
 }
 
-// unreachable returns the servers for RenewRequest.Unreachable.
-func (c *Client) unreachable() map[uint32]string {
+// noteFailure counts a failed dial or probe. The first is reported at once, because recovery reacts
+// to the drop that follows.
+func (l *link) noteFailure() {
+	if l.failures.Load() == 0 {
+		l.failingSince.Store(l.c.now())
+		defer l.c.renewSoon()
+	}
+	l.failures.Add(1)
+}
+
+// unreachable returns the paths for RenewRequest.Unreachable.
+func (c *Client) unreachable() (paths []*metapb.BrokenPath) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	servers := map[uint32]string{}
 	for id, l := range c.links {
 		if l.failures.Load() > 0 {
-			servers[id] = l.address()
+			age := time.Duration(c.now() - l.failingSince.Load())
+			paths = append(paths, &metapb.BrokenPath{Server: id, Address: l.address(), AgeMs: age.Milliseconds()})
 		}
 	}
-	return servers
+	return paths
 }

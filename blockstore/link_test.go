@@ -64,8 +64,9 @@ func TestABrokenPathIsReportedUntilItIsRepaired(t *testing.T) {
 		s := k.servers[1]
 		s.set(func() { s.narrow = true })
 		submit(v, blocktest.Write(0, make([]byte, 4096))).within(time.Minute)
+		time.Sleep(time.Minute)
 		v.c.linked(s.id).reconsider()
-		if got := v.c.unreachable(); len(got) != 1 || got[s.id] == "" {
+		if got := v.c.unreachable(); len(got) != 1 || got[0].Server != s.id || got[0].Address == "" || got[0].AgeMs/1000 != 60 {
 			t.Errorf("the client reports the servers %v", got)
 		}
 		s.set(func() { s.narrow = false })

@@ -191,7 +191,7 @@ func (x Condition_Severity) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use Condition_Severity.Descriptor instead.
 func (Condition_Severity) EnumDescriptor() ([]byte, []int) {
-	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{101, 0}
+	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{102, 0}
 }
 
 type Mds_State int32
@@ -246,7 +246,7 @@ func (x Mds_State) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use Mds_State.Descriptor instead.
 func (Mds_State) EnumDescriptor() ([]byte, []int) {
-	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{103, 0}
+	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{104, 0}
 }
 
 type RemoveServersRequest_Action int32
@@ -298,7 +298,7 @@ func (x RemoveServersRequest_Action) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use RemoveServersRequest_Action.Descriptor instead.
 func (RemoveServersRequest_Action) EnumDescriptor() ([]byte, []int) {
-	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{146, 0}
+	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{147, 0}
 }
 
 type NotLeader struct {
@@ -3381,12 +3381,12 @@ type RenewRequest struct {
 	state          protoimpl.MessageState `protogen:"open.v1"`
 	Client         *Client                `protobuf:"bytes,1,opt,name=client,proto3" json:"client,omitempty"`
 	Held           []*Held                `protobuf:"bytes,2,rep,name=held,proto3" json:"held,omitempty"`
-	Protection     *uint64                `protobuf:"varint,70,opt,name=protection,proto3,oneof" json:"protection,omitempty"`                                                                        // the mark of the Protection that the client goes by; 0: none; absent: it knows of none
-	Io             *IO                    `protobuf:"bytes,90,opt,name=io,proto3" json:"io,omitempty"`                                                                                               // of the client as a whole, with what it reads without a lease; absent: it measures nothing
-	ForwardAddress string                 `protobuf:"bytes,320,opt,name=forward_address,json=forwardAddress,proto3" json:"forward_address,omitempty"`                                                // HOST:PORT at which it accepts forwarded requests
-	Forwarded      []*Forwarded           `protobuf:"bytes,321,rep,name=forwarded,proto3" json:"forwarded,omitempty"`                                                                                // files for which it still forwards requests; such a call renews and reports nothing else
-	Regained       []uint32               `protobuf:"varint,895,rep,packed,name=regained,proto3" json:"regained,omitempty"`                                                                          // chunk servers that it could not reach, and has lately reached without interruption
-	Unreachable    map[uint32]string      `protobuf:"bytes,896,rep,name=unreachable,proto3" json:"unreachable,omitempty" protobuf_key:"varint,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"` // chunk servers whose last dial or test transfer failed, with the address that was tried
+	Protection     *uint64                `protobuf:"varint,70,opt,name=protection,proto3,oneof" json:"protection,omitempty"`                         // the mark of the Protection that the client goes by; 0: none; absent: it knows of none
+	Io             *IO                    `protobuf:"bytes,90,opt,name=io,proto3" json:"io,omitempty"`                                                // of the client as a whole, with what it reads without a lease; absent: it measures nothing
+	ForwardAddress string                 `protobuf:"bytes,320,opt,name=forward_address,json=forwardAddress,proto3" json:"forward_address,omitempty"` // HOST:PORT at which it accepts forwarded requests
+	Forwarded      []*Forwarded           `protobuf:"bytes,321,rep,name=forwarded,proto3" json:"forwarded,omitempty"`                                 // files for which it still forwards requests; such a call renews and reports nothing else
+	Regained       []uint32               `protobuf:"varint,895,rep,packed,name=regained,proto3" json:"regained,omitempty"`                           // chunk servers that it could not reach, and has lately reached without interruption
+	Unreachable    []*BrokenPath          `protobuf:"bytes,896,rep,name=unreachable,proto3" json:"unreachable,omitempty"`                             // chunk servers whose last dial or test transfer failed
 	unknownFields  protoimpl.UnknownFields
 	sizeCache      protoimpl.SizeCache
 }
@@ -3470,11 +3470,72 @@ func (x *RenewRequest) GetRegained() []uint32 {
 	return nil
 }
 
-func (x *RenewRequest) GetUnreachable() map[uint32]string {
+func (x *RenewRequest) GetUnreachable() []*BrokenPath {
 	if x != nil {
 		return x.Unreachable
 	}
 	return nil
+}
+
+// BrokenPath has the address that a client has tried, and the time since its first failure.
+type BrokenPath struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Server        uint32                 `protobuf:"varint,1,opt,name=server,proto3" json:"server,omitempty"`
+	Address       string                 `protobuf:"bytes,2,opt,name=address,proto3" json:"address,omitempty"`
+	AgeMs         int64                  `protobuf:"varint,3,opt,name=age_ms,json=ageMs,proto3" json:"age_ms,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *BrokenPath) Reset() {
+	*x = BrokenPath{}
+	mi := &file_meta_metapb_meta_proto_msgTypes[33]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *BrokenPath) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*BrokenPath) ProtoMessage() {}
+
+func (x *BrokenPath) ProtoReflect() protoreflect.Message {
+	mi := &file_meta_metapb_meta_proto_msgTypes[33]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use BrokenPath.ProtoReflect.Descriptor instead.
+func (*BrokenPath) Descriptor() ([]byte, []int) {
+	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{33}
+}
+
+func (x *BrokenPath) GetServer() uint32 {
+	if x != nil {
+		return x.Server
+	}
+	return 0
+}
+
+func (x *BrokenPath) GetAddress() string {
+	if x != nil {
+		return x.Address
+	}
+	return ""
+}
+
+func (x *BrokenPath) GetAgeMs() int64 {
+	if x != nil {
+		return x.AgeMs
+	}
+	return 0
 }
 
 type RenewReply struct {
@@ -3493,7 +3554,7 @@ type RenewReply struct {
 
 func (x *RenewReply) Reset() {
 	*x = RenewReply{}
-	mi := &file_meta_metapb_meta_proto_msgTypes[33]
+	mi := &file_meta_metapb_meta_proto_msgTypes[34]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3505,7 +3566,7 @@ func (x *RenewReply) String() string {
 func (*RenewReply) ProtoMessage() {}
 
 func (x *RenewReply) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_metapb_meta_proto_msgTypes[33]
+	mi := &file_meta_metapb_meta_proto_msgTypes[34]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3518,7 +3579,7 @@ func (x *RenewReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RenewReply.ProtoReflect.Descriptor instead.
 func (*RenewReply) Descriptor() ([]byte, []int) {
-	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{33}
+	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{34}
 }
 
 func (x *RenewReply) GetLeaseMs() int64 {
@@ -3589,7 +3650,7 @@ type SettledRequest struct {
 
 func (x *SettledRequest) Reset() {
 	*x = SettledRequest{}
-	mi := &file_meta_metapb_meta_proto_msgTypes[34]
+	mi := &file_meta_metapb_meta_proto_msgTypes[35]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3601,7 +3662,7 @@ func (x *SettledRequest) String() string {
 func (*SettledRequest) ProtoMessage() {}
 
 func (x *SettledRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_metapb_meta_proto_msgTypes[34]
+	mi := &file_meta_metapb_meta_proto_msgTypes[35]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3614,7 +3675,7 @@ func (x *SettledRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SettledRequest.ProtoReflect.Descriptor instead.
 func (*SettledRequest) Descriptor() ([]byte, []int) {
-	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{34}
+	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{35}
 }
 
 func (x *SettledRequest) GetClient() *Client {
@@ -3653,7 +3714,7 @@ type SettledReply struct {
 
 func (x *SettledReply) Reset() {
 	*x = SettledReply{}
-	mi := &file_meta_metapb_meta_proto_msgTypes[35]
+	mi := &file_meta_metapb_meta_proto_msgTypes[36]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3665,7 +3726,7 @@ func (x *SettledReply) String() string {
 func (*SettledReply) ProtoMessage() {}
 
 func (x *SettledReply) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_metapb_meta_proto_msgTypes[35]
+	mi := &file_meta_metapb_meta_proto_msgTypes[36]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3678,7 +3739,7 @@ func (x *SettledReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SettledReply.ProtoReflect.Descriptor instead.
 func (*SettledReply) Descriptor() ([]byte, []int) {
-	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{35}
+	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{36}
 }
 
 type CloseFileRequest struct {
@@ -3694,7 +3755,7 @@ type CloseFileRequest struct {
 
 func (x *CloseFileRequest) Reset() {
 	*x = CloseFileRequest{}
-	mi := &file_meta_metapb_meta_proto_msgTypes[36]
+	mi := &file_meta_metapb_meta_proto_msgTypes[37]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3706,7 +3767,7 @@ func (x *CloseFileRequest) String() string {
 func (*CloseFileRequest) ProtoMessage() {}
 
 func (x *CloseFileRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_metapb_meta_proto_msgTypes[36]
+	mi := &file_meta_metapb_meta_proto_msgTypes[37]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3719,7 +3780,7 @@ func (x *CloseFileRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CloseFileRequest.ProtoReflect.Descriptor instead.
 func (*CloseFileRequest) Descriptor() ([]byte, []int) {
-	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{36}
+	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{37}
 }
 
 func (x *CloseFileRequest) GetClient() *Client {
@@ -3765,7 +3826,7 @@ type CloseFileReply struct {
 
 func (x *CloseFileReply) Reset() {
 	*x = CloseFileReply{}
-	mi := &file_meta_metapb_meta_proto_msgTypes[37]
+	mi := &file_meta_metapb_meta_proto_msgTypes[38]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3777,7 +3838,7 @@ func (x *CloseFileReply) String() string {
 func (*CloseFileReply) ProtoMessage() {}
 
 func (x *CloseFileReply) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_metapb_meta_proto_msgTypes[37]
+	mi := &file_meta_metapb_meta_proto_msgTypes[38]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3790,7 +3851,7 @@ func (x *CloseFileReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CloseFileReply.ProtoReflect.Descriptor instead.
 func (*CloseFileReply) Descriptor() ([]byte, []int) {
-	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{37}
+	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{38}
 }
 
 // SetLength says how long a file is, and how far the holder may write from now on. moved: the content of a small file is in chunks, on stable storage.
@@ -3809,7 +3870,7 @@ type SetLengthRequest struct {
 
 func (x *SetLengthRequest) Reset() {
 	*x = SetLengthRequest{}
-	mi := &file_meta_metapb_meta_proto_msgTypes[38]
+	mi := &file_meta_metapb_meta_proto_msgTypes[39]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3821,7 +3882,7 @@ func (x *SetLengthRequest) String() string {
 func (*SetLengthRequest) ProtoMessage() {}
 
 func (x *SetLengthRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_metapb_meta_proto_msgTypes[38]
+	mi := &file_meta_metapb_meta_proto_msgTypes[39]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3834,7 +3895,7 @@ func (x *SetLengthRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetLengthRequest.ProtoReflect.Descriptor instead.
 func (*SetLengthRequest) Descriptor() ([]byte, []int) {
-	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{38}
+	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{39}
 }
 
 func (x *SetLengthRequest) GetClient() *Client {
@@ -3895,7 +3956,7 @@ type ReadContentRequest struct {
 
 func (x *ReadContentRequest) Reset() {
 	*x = ReadContentRequest{}
-	mi := &file_meta_metapb_meta_proto_msgTypes[39]
+	mi := &file_meta_metapb_meta_proto_msgTypes[40]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3907,7 +3968,7 @@ func (x *ReadContentRequest) String() string {
 func (*ReadContentRequest) ProtoMessage() {}
 
 func (x *ReadContentRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_metapb_meta_proto_msgTypes[39]
+	mi := &file_meta_metapb_meta_proto_msgTypes[40]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3920,7 +3981,7 @@ func (x *ReadContentRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReadContentRequest.ProtoReflect.Descriptor instead.
 func (*ReadContentRequest) Descriptor() ([]byte, []int) {
-	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{39}
+	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{40}
 }
 
 func (x *ReadContentRequest) GetFile() uint64 {
@@ -3941,7 +4002,7 @@ type ReadContentReply struct {
 
 func (x *ReadContentReply) Reset() {
 	*x = ReadContentReply{}
-	mi := &file_meta_metapb_meta_proto_msgTypes[40]
+	mi := &file_meta_metapb_meta_proto_msgTypes[41]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3953,7 +4014,7 @@ func (x *ReadContentReply) String() string {
 func (*ReadContentReply) ProtoMessage() {}
 
 func (x *ReadContentReply) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_metapb_meta_proto_msgTypes[40]
+	mi := &file_meta_metapb_meta_proto_msgTypes[41]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3966,7 +4027,7 @@ func (x *ReadContentReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReadContentReply.ProtoReflect.Descriptor instead.
 func (*ReadContentReply) Descriptor() ([]byte, []int) {
-	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{40}
+	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{41}
 }
 
 func (x *ReadContentReply) GetContent() []byte {
@@ -4004,7 +4065,7 @@ type Chunk struct {
 
 func (x *Chunk) Reset() {
 	*x = Chunk{}
-	mi := &file_meta_metapb_meta_proto_msgTypes[41]
+	mi := &file_meta_metapb_meta_proto_msgTypes[42]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4016,7 +4077,7 @@ func (x *Chunk) String() string {
 func (*Chunk) ProtoMessage() {}
 
 func (x *Chunk) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_metapb_meta_proto_msgTypes[41]
+	mi := &file_meta_metapb_meta_proto_msgTypes[42]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4029,7 +4090,7 @@ func (x *Chunk) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Chunk.ProtoReflect.Descriptor instead.
 func (*Chunk) Descriptor() ([]byte, []int) {
-	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{41}
+	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{42}
 }
 
 func (x *Chunk) GetIndex() uint32 {
@@ -4089,7 +4150,7 @@ type GetChunksRequest struct {
 
 func (x *GetChunksRequest) Reset() {
 	*x = GetChunksRequest{}
-	mi := &file_meta_metapb_meta_proto_msgTypes[42]
+	mi := &file_meta_metapb_meta_proto_msgTypes[43]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4101,7 +4162,7 @@ func (x *GetChunksRequest) String() string {
 func (*GetChunksRequest) ProtoMessage() {}
 
 func (x *GetChunksRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_metapb_meta_proto_msgTypes[42]
+	mi := &file_meta_metapb_meta_proto_msgTypes[43]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4114,7 +4175,7 @@ func (x *GetChunksRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetChunksRequest.ProtoReflect.Descriptor instead.
 func (*GetChunksRequest) Descriptor() ([]byte, []int) {
-	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{42}
+	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{43}
 }
 
 func (x *GetChunksRequest) GetFile() uint64 {
@@ -4181,7 +4242,7 @@ type GetChunksReply struct {
 
 func (x *GetChunksReply) Reset() {
 	*x = GetChunksReply{}
-	mi := &file_meta_metapb_meta_proto_msgTypes[43]
+	mi := &file_meta_metapb_meta_proto_msgTypes[44]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4193,7 +4254,7 @@ func (x *GetChunksReply) String() string {
 func (*GetChunksReply) ProtoMessage() {}
 
 func (x *GetChunksReply) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_metapb_meta_proto_msgTypes[43]
+	mi := &file_meta_metapb_meta_proto_msgTypes[44]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4206,7 +4267,7 @@ func (x *GetChunksReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetChunksReply.ProtoReflect.Descriptor instead.
 func (*GetChunksReply) Descriptor() ([]byte, []int) {
-	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{43}
+	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{44}
 }
 
 func (x *GetChunksReply) GetChunks() []*Chunk {
@@ -4273,7 +4334,7 @@ type AllocateRequest struct {
 
 func (x *AllocateRequest) Reset() {
 	*x = AllocateRequest{}
-	mi := &file_meta_metapb_meta_proto_msgTypes[44]
+	mi := &file_meta_metapb_meta_proto_msgTypes[45]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4285,7 +4346,7 @@ func (x *AllocateRequest) String() string {
 func (*AllocateRequest) ProtoMessage() {}
 
 func (x *AllocateRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_metapb_meta_proto_msgTypes[44]
+	mi := &file_meta_metapb_meta_proto_msgTypes[45]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4298,7 +4359,7 @@ func (x *AllocateRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AllocateRequest.ProtoReflect.Descriptor instead.
 func (*AllocateRequest) Descriptor() ([]byte, []int) {
-	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{44}
+	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{45}
 }
 
 func (x *AllocateRequest) GetClient() *Client {
@@ -4353,7 +4414,7 @@ type AllocateReply struct {
 
 func (x *AllocateReply) Reset() {
 	*x = AllocateReply{}
-	mi := &file_meta_metapb_meta_proto_msgTypes[45]
+	mi := &file_meta_metapb_meta_proto_msgTypes[46]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4365,7 +4426,7 @@ func (x *AllocateReply) String() string {
 func (*AllocateReply) ProtoMessage() {}
 
 func (x *AllocateReply) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_metapb_meta_proto_msgTypes[45]
+	mi := &file_meta_metapb_meta_proto_msgTypes[46]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4378,7 +4439,7 @@ func (x *AllocateReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AllocateReply.ProtoReflect.Descriptor instead.
 func (*AllocateReply) Descriptor() ([]byte, []int) {
-	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{45}
+	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{46}
 }
 
 func (x *AllocateReply) GetChunks() []*Chunk {
@@ -4415,7 +4476,7 @@ type DropRequest struct {
 
 func (x *DropRequest) Reset() {
 	*x = DropRequest{}
-	mi := &file_meta_metapb_meta_proto_msgTypes[46]
+	mi := &file_meta_metapb_meta_proto_msgTypes[47]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4427,7 +4488,7 @@ func (x *DropRequest) String() string {
 func (*DropRequest) ProtoMessage() {}
 
 func (x *DropRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_metapb_meta_proto_msgTypes[46]
+	mi := &file_meta_metapb_meta_proto_msgTypes[47]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4440,7 +4501,7 @@ func (x *DropRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DropRequest.ProtoReflect.Descriptor instead.
 func (*DropRequest) Descriptor() ([]byte, []int) {
-	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{46}
+	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{47}
 }
 
 func (x *DropRequest) GetClient() *Client {
@@ -4523,7 +4584,7 @@ type DropReply struct {
 
 func (x *DropReply) Reset() {
 	*x = DropReply{}
-	mi := &file_meta_metapb_meta_proto_msgTypes[47]
+	mi := &file_meta_metapb_meta_proto_msgTypes[48]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4535,7 +4596,7 @@ func (x *DropReply) String() string {
 func (*DropReply) ProtoMessage() {}
 
 func (x *DropReply) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_metapb_meta_proto_msgTypes[47]
+	mi := &file_meta_metapb_meta_proto_msgTypes[48]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4548,7 +4609,7 @@ func (x *DropReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DropReply.ProtoReflect.Descriptor instead.
 func (*DropReply) Descriptor() ([]byte, []int) {
-	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{47}
+	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{48}
 }
 
 func (x *DropReply) GetDropped() []*Chunk {
@@ -4578,7 +4639,7 @@ type SpaceRequest struct {
 
 func (x *SpaceRequest) Reset() {
 	*x = SpaceRequest{}
-	mi := &file_meta_metapb_meta_proto_msgTypes[48]
+	mi := &file_meta_metapb_meta_proto_msgTypes[49]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4590,7 +4651,7 @@ func (x *SpaceRequest) String() string {
 func (*SpaceRequest) ProtoMessage() {}
 
 func (x *SpaceRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_metapb_meta_proto_msgTypes[48]
+	mi := &file_meta_metapb_meta_proto_msgTypes[49]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4603,7 +4664,7 @@ func (x *SpaceRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SpaceRequest.ProtoReflect.Descriptor instead.
 func (*SpaceRequest) Descriptor() ([]byte, []int) {
-	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{48}
+	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{49}
 }
 
 func (x *SpaceRequest) GetFiles() []uint64 {
@@ -4646,7 +4707,7 @@ type SpaceReply struct {
 
 func (x *SpaceReply) Reset() {
 	*x = SpaceReply{}
-	mi := &file_meta_metapb_meta_proto_msgTypes[49]
+	mi := &file_meta_metapb_meta_proto_msgTypes[50]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4658,7 +4719,7 @@ func (x *SpaceReply) String() string {
 func (*SpaceReply) ProtoMessage() {}
 
 func (x *SpaceReply) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_metapb_meta_proto_msgTypes[49]
+	mi := &file_meta_metapb_meta_proto_msgTypes[50]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4671,7 +4732,7 @@ func (x *SpaceReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SpaceReply.ProtoReflect.Descriptor instead.
 func (*SpaceReply) Descriptor() ([]byte, []int) {
-	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{49}
+	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{50}
 }
 
 func (x *SpaceReply) GetFiles() []*FileSpace {
@@ -4715,7 +4776,7 @@ type SpaceClaim struct {
 
 func (x *SpaceClaim) Reset() {
 	*x = SpaceClaim{}
-	mi := &file_meta_metapb_meta_proto_msgTypes[50]
+	mi := &file_meta_metapb_meta_proto_msgTypes[51]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4727,7 +4788,7 @@ func (x *SpaceClaim) String() string {
 func (*SpaceClaim) ProtoMessage() {}
 
 func (x *SpaceClaim) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_metapb_meta_proto_msgTypes[50]
+	mi := &file_meta_metapb_meta_proto_msgTypes[51]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4740,7 +4801,7 @@ func (x *SpaceClaim) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SpaceClaim.ProtoReflect.Descriptor instead.
 func (*SpaceClaim) Descriptor() ([]byte, []int) {
-	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{50}
+	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{51}
 }
 
 func (x *SpaceClaim) GetClient() *Client {
@@ -4781,7 +4842,7 @@ type SpaceGrant struct {
 
 func (x *SpaceGrant) Reset() {
 	*x = SpaceGrant{}
-	mi := &file_meta_metapb_meta_proto_msgTypes[51]
+	mi := &file_meta_metapb_meta_proto_msgTypes[52]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4793,7 +4854,7 @@ func (x *SpaceGrant) String() string {
 func (*SpaceGrant) ProtoMessage() {}
 
 func (x *SpaceGrant) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_metapb_meta_proto_msgTypes[51]
+	mi := &file_meta_metapb_meta_proto_msgTypes[52]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4806,7 +4867,7 @@ func (x *SpaceGrant) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SpaceGrant.ProtoReflect.Descriptor instead.
 func (*SpaceGrant) Descriptor() ([]byte, []int) {
-	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{51}
+	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{52}
 }
 
 func (x *SpaceGrant) GetBytes() uint64 {
@@ -4837,7 +4898,7 @@ type SpaceDemand struct {
 
 func (x *SpaceDemand) Reset() {
 	*x = SpaceDemand{}
-	mi := &file_meta_metapb_meta_proto_msgTypes[52]
+	mi := &file_meta_metapb_meta_proto_msgTypes[53]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4849,7 +4910,7 @@ func (x *SpaceDemand) String() string {
 func (*SpaceDemand) ProtoMessage() {}
 
 func (x *SpaceDemand) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_metapb_meta_proto_msgTypes[52]
+	mi := &file_meta_metapb_meta_proto_msgTypes[53]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4862,7 +4923,7 @@ func (x *SpaceDemand) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SpaceDemand.ProtoReflect.Descriptor instead.
 func (*SpaceDemand) Descriptor() ([]byte, []int) {
-	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{52}
+	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{53}
 }
 
 func (x *SpaceDemand) GetVolume() *PlacementQuery {
@@ -4911,7 +4972,7 @@ type SpaceEstimate struct {
 
 func (x *SpaceEstimate) Reset() {
 	*x = SpaceEstimate{}
-	mi := &file_meta_metapb_meta_proto_msgTypes[53]
+	mi := &file_meta_metapb_meta_proto_msgTypes[54]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4923,7 +4984,7 @@ func (x *SpaceEstimate) String() string {
 func (*SpaceEstimate) ProtoMessage() {}
 
 func (x *SpaceEstimate) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_metapb_meta_proto_msgTypes[53]
+	mi := &file_meta_metapb_meta_proto_msgTypes[54]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4936,7 +4997,7 @@ func (x *SpaceEstimate) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SpaceEstimate.ProtoReflect.Descriptor instead.
 func (*SpaceEstimate) Descriptor() ([]byte, []int) {
-	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{53}
+	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{54}
 }
 
 func (x *SpaceEstimate) GetNeeded() uint64 {
@@ -4964,7 +5025,7 @@ type PlacementQuery struct {
 
 func (x *PlacementQuery) Reset() {
 	*x = PlacementQuery{}
-	mi := &file_meta_metapb_meta_proto_msgTypes[54]
+	mi := &file_meta_metapb_meta_proto_msgTypes[55]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4976,7 +5037,7 @@ func (x *PlacementQuery) String() string {
 func (*PlacementQuery) ProtoMessage() {}
 
 func (x *PlacementQuery) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_metapb_meta_proto_msgTypes[54]
+	mi := &file_meta_metapb_meta_proto_msgTypes[55]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4989,7 +5050,7 @@ func (x *PlacementQuery) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PlacementQuery.ProtoReflect.Descriptor instead.
 func (*PlacementQuery) Descriptor() ([]byte, []int) {
-	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{54}
+	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{55}
 }
 
 func (x *PlacementQuery) GetPath() string {
@@ -5015,7 +5076,7 @@ type Placement struct {
 
 func (x *Placement) Reset() {
 	*x = Placement{}
-	mi := &file_meta_metapb_meta_proto_msgTypes[55]
+	mi := &file_meta_metapb_meta_proto_msgTypes[56]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5027,7 +5088,7 @@ func (x *Placement) String() string {
 func (*Placement) ProtoMessage() {}
 
 func (x *Placement) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_metapb_meta_proto_msgTypes[55]
+	mi := &file_meta_metapb_meta_proto_msgTypes[56]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5040,7 +5101,7 @@ func (x *Placement) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Placement.ProtoReflect.Descriptor instead.
 func (*Placement) Descriptor() ([]byte, []int) {
-	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{55}
+	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{56}
 }
 
 func (x *Placement) GetObstacle() string {
@@ -5063,7 +5124,7 @@ type FileSpace struct {
 
 func (x *FileSpace) Reset() {
 	*x = FileSpace{}
-	mi := &file_meta_metapb_meta_proto_msgTypes[56]
+	mi := &file_meta_metapb_meta_proto_msgTypes[57]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5075,7 +5136,7 @@ func (x *FileSpace) String() string {
 func (*FileSpace) ProtoMessage() {}
 
 func (x *FileSpace) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_metapb_meta_proto_msgTypes[56]
+	mi := &file_meta_metapb_meta_proto_msgTypes[57]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5088,7 +5149,7 @@ func (x *FileSpace) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FileSpace.ProtoReflect.Descriptor instead.
 func (*FileSpace) Descriptor() ([]byte, []int) {
-	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{56}
+	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{57}
 }
 
 func (x *FileSpace) GetFile() uint64 {
@@ -5150,7 +5211,7 @@ type Snapshot struct {
 
 func (x *Snapshot) Reset() {
 	*x = Snapshot{}
-	mi := &file_meta_metapb_meta_proto_msgTypes[57]
+	mi := &file_meta_metapb_meta_proto_msgTypes[58]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5162,7 +5223,7 @@ func (x *Snapshot) String() string {
 func (*Snapshot) ProtoMessage() {}
 
 func (x *Snapshot) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_metapb_meta_proto_msgTypes[57]
+	mi := &file_meta_metapb_meta_proto_msgTypes[58]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5175,7 +5236,7 @@ func (x *Snapshot) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Snapshot.ProtoReflect.Descriptor instead.
 func (*Snapshot) Descriptor() ([]byte, []int) {
-	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{57}
+	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{58}
 }
 
 func (x *Snapshot) GetId() []byte {
@@ -5345,7 +5406,7 @@ type KeptFile struct {
 
 func (x *KeptFile) Reset() {
 	*x = KeptFile{}
-	mi := &file_meta_metapb_meta_proto_msgTypes[58]
+	mi := &file_meta_metapb_meta_proto_msgTypes[59]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5357,7 +5418,7 @@ func (x *KeptFile) String() string {
 func (*KeptFile) ProtoMessage() {}
 
 func (x *KeptFile) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_metapb_meta_proto_msgTypes[58]
+	mi := &file_meta_metapb_meta_proto_msgTypes[59]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5370,7 +5431,7 @@ func (x *KeptFile) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use KeptFile.ProtoReflect.Descriptor instead.
 func (*KeptFile) Descriptor() ([]byte, []int) {
-	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{58}
+	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{59}
 }
 
 func (x *KeptFile) GetPath() string {
@@ -5419,7 +5480,7 @@ type SnapshotRequest struct {
 
 func (x *SnapshotRequest) Reset() {
 	*x = SnapshotRequest{}
-	mi := &file_meta_metapb_meta_proto_msgTypes[59]
+	mi := &file_meta_metapb_meta_proto_msgTypes[60]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5431,7 +5492,7 @@ func (x *SnapshotRequest) String() string {
 func (*SnapshotRequest) ProtoMessage() {}
 
 func (x *SnapshotRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_metapb_meta_proto_msgTypes[59]
+	mi := &file_meta_metapb_meta_proto_msgTypes[60]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5444,7 +5505,7 @@ func (x *SnapshotRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SnapshotRequest.ProtoReflect.Descriptor instead.
 func (*SnapshotRequest) Descriptor() ([]byte, []int) {
-	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{59}
+	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{60}
 }
 
 func (x *SnapshotRequest) GetPaths() []string {
@@ -5520,7 +5581,7 @@ type NoHolder struct {
 
 func (x *NoHolder) Reset() {
 	*x = NoHolder{}
-	mi := &file_meta_metapb_meta_proto_msgTypes[60]
+	mi := &file_meta_metapb_meta_proto_msgTypes[61]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5532,7 +5593,7 @@ func (x *NoHolder) String() string {
 func (*NoHolder) ProtoMessage() {}
 
 func (x *NoHolder) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_metapb_meta_proto_msgTypes[60]
+	mi := &file_meta_metapb_meta_proto_msgTypes[61]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5545,7 +5606,7 @@ func (x *NoHolder) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NoHolder.ProtoReflect.Descriptor instead.
 func (*NoHolder) Descriptor() ([]byte, []int) {
-	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{60}
+	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{61}
 }
 
 func (x *NoHolder) GetPaths() []string {
@@ -5564,7 +5625,7 @@ type SnapshotReply struct {
 
 func (x *SnapshotReply) Reset() {
 	*x = SnapshotReply{}
-	mi := &file_meta_metapb_meta_proto_msgTypes[61]
+	mi := &file_meta_metapb_meta_proto_msgTypes[62]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5576,7 +5637,7 @@ func (x *SnapshotReply) String() string {
 func (*SnapshotReply) ProtoMessage() {}
 
 func (x *SnapshotReply) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_metapb_meta_proto_msgTypes[61]
+	mi := &file_meta_metapb_meta_proto_msgTypes[62]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5589,7 +5650,7 @@ func (x *SnapshotReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SnapshotReply.ProtoReflect.Descriptor instead.
 func (*SnapshotReply) Descriptor() ([]byte, []int) {
-	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{61}
+	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{62}
 }
 
 func (x *SnapshotReply) GetSnapshots() []*Snapshot {
@@ -5617,7 +5678,7 @@ type ListSnapshotsRequest struct {
 
 func (x *ListSnapshotsRequest) Reset() {
 	*x = ListSnapshotsRequest{}
-	mi := &file_meta_metapb_meta_proto_msgTypes[62]
+	mi := &file_meta_metapb_meta_proto_msgTypes[63]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5629,7 +5690,7 @@ func (x *ListSnapshotsRequest) String() string {
 func (*ListSnapshotsRequest) ProtoMessage() {}
 
 func (x *ListSnapshotsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_metapb_meta_proto_msgTypes[62]
+	mi := &file_meta_metapb_meta_proto_msgTypes[63]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5642,7 +5703,7 @@ func (x *ListSnapshotsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListSnapshotsRequest.ProtoReflect.Descriptor instead.
 func (*ListSnapshotsRequest) Descriptor() ([]byte, []int) {
-	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{62}
+	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{63}
 }
 
 func (x *ListSnapshotsRequest) GetPath() string {
@@ -5712,7 +5773,7 @@ type ListSnapshotsReply struct {
 
 func (x *ListSnapshotsReply) Reset() {
 	*x = ListSnapshotsReply{}
-	mi := &file_meta_metapb_meta_proto_msgTypes[63]
+	mi := &file_meta_metapb_meta_proto_msgTypes[64]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5724,7 +5785,7 @@ func (x *ListSnapshotsReply) String() string {
 func (*ListSnapshotsReply) ProtoMessage() {}
 
 func (x *ListSnapshotsReply) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_metapb_meta_proto_msgTypes[63]
+	mi := &file_meta_metapb_meta_proto_msgTypes[64]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5737,7 +5798,7 @@ func (x *ListSnapshotsReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListSnapshotsReply.ProtoReflect.Descriptor instead.
 func (*ListSnapshotsReply) Descriptor() ([]byte, []int) {
-	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{63}
+	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{64}
 }
 
 func (x *ListSnapshotsReply) GetSnapshots() []*Snapshot {
@@ -5773,7 +5834,7 @@ type SnapshotPosition struct {
 
 func (x *SnapshotPosition) Reset() {
 	*x = SnapshotPosition{}
-	mi := &file_meta_metapb_meta_proto_msgTypes[64]
+	mi := &file_meta_metapb_meta_proto_msgTypes[65]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5785,7 +5846,7 @@ func (x *SnapshotPosition) String() string {
 func (*SnapshotPosition) ProtoMessage() {}
 
 func (x *SnapshotPosition) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_metapb_meta_proto_msgTypes[64]
+	mi := &file_meta_metapb_meta_proto_msgTypes[65]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5798,7 +5859,7 @@ func (x *SnapshotPosition) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SnapshotPosition.ProtoReflect.Descriptor instead.
 func (*SnapshotPosition) Descriptor() ([]byte, []int) {
-	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{64}
+	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{65}
 }
 
 func (x *SnapshotPosition) GetPath() string {
@@ -5832,7 +5893,7 @@ type DeleteSnapshotRequest struct {
 
 func (x *DeleteSnapshotRequest) Reset() {
 	*x = DeleteSnapshotRequest{}
-	mi := &file_meta_metapb_meta_proto_msgTypes[65]
+	mi := &file_meta_metapb_meta_proto_msgTypes[66]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5844,7 +5905,7 @@ func (x *DeleteSnapshotRequest) String() string {
 func (*DeleteSnapshotRequest) ProtoMessage() {}
 
 func (x *DeleteSnapshotRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_metapb_meta_proto_msgTypes[65]
+	mi := &file_meta_metapb_meta_proto_msgTypes[66]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5857,7 +5918,7 @@ func (x *DeleteSnapshotRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteSnapshotRequest.ProtoReflect.Descriptor instead.
 func (*DeleteSnapshotRequest) Descriptor() ([]byte, []int) {
-	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{65}
+	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{66}
 }
 
 func (x *DeleteSnapshotRequest) GetId() []byte {
@@ -5882,7 +5943,7 @@ type DeleteSnapshotReply struct {
 
 func (x *DeleteSnapshotReply) Reset() {
 	*x = DeleteSnapshotReply{}
-	mi := &file_meta_metapb_meta_proto_msgTypes[66]
+	mi := &file_meta_metapb_meta_proto_msgTypes[67]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5894,7 +5955,7 @@ func (x *DeleteSnapshotReply) String() string {
 func (*DeleteSnapshotReply) ProtoMessage() {}
 
 func (x *DeleteSnapshotReply) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_metapb_meta_proto_msgTypes[66]
+	mi := &file_meta_metapb_meta_proto_msgTypes[67]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5907,7 +5968,7 @@ func (x *DeleteSnapshotReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteSnapshotReply.ProtoReflect.Descriptor instead.
 func (*DeleteSnapshotReply) Descriptor() ([]byte, []int) {
-	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{66}
+	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{67}
 }
 
 type ProtectSnapshotRequest struct {
@@ -5920,7 +5981,7 @@ type ProtectSnapshotRequest struct {
 
 func (x *ProtectSnapshotRequest) Reset() {
 	*x = ProtectSnapshotRequest{}
-	mi := &file_meta_metapb_meta_proto_msgTypes[67]
+	mi := &file_meta_metapb_meta_proto_msgTypes[68]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5932,7 +5993,7 @@ func (x *ProtectSnapshotRequest) String() string {
 func (*ProtectSnapshotRequest) ProtoMessage() {}
 
 func (x *ProtectSnapshotRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_metapb_meta_proto_msgTypes[67]
+	mi := &file_meta_metapb_meta_proto_msgTypes[68]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5945,7 +6006,7 @@ func (x *ProtectSnapshotRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ProtectSnapshotRequest.ProtoReflect.Descriptor instead.
 func (*ProtectSnapshotRequest) Descriptor() ([]byte, []int) {
-	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{67}
+	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{68}
 }
 
 func (x *ProtectSnapshotRequest) GetId() []byte {
@@ -5971,7 +6032,7 @@ type ProtectSnapshotReply struct {
 
 func (x *ProtectSnapshotReply) Reset() {
 	*x = ProtectSnapshotReply{}
-	mi := &file_meta_metapb_meta_proto_msgTypes[68]
+	mi := &file_meta_metapb_meta_proto_msgTypes[69]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5983,7 +6044,7 @@ func (x *ProtectSnapshotReply) String() string {
 func (*ProtectSnapshotReply) ProtoMessage() {}
 
 func (x *ProtectSnapshotReply) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_metapb_meta_proto_msgTypes[68]
+	mi := &file_meta_metapb_meta_proto_msgTypes[69]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5996,7 +6057,7 @@ func (x *ProtectSnapshotReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ProtectSnapshotReply.ProtoReflect.Descriptor instead.
 func (*ProtectSnapshotReply) Descriptor() ([]byte, []int) {
-	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{68}
+	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{69}
 }
 
 func (x *ProtectSnapshotReply) GetSnapshot() *Snapshot {
@@ -6022,7 +6083,7 @@ type OpenSnapshotRequest struct {
 
 func (x *OpenSnapshotRequest) Reset() {
 	*x = OpenSnapshotRequest{}
-	mi := &file_meta_metapb_meta_proto_msgTypes[69]
+	mi := &file_meta_metapb_meta_proto_msgTypes[70]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6034,7 +6095,7 @@ func (x *OpenSnapshotRequest) String() string {
 func (*OpenSnapshotRequest) ProtoMessage() {}
 
 func (x *OpenSnapshotRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_metapb_meta_proto_msgTypes[69]
+	mi := &file_meta_metapb_meta_proto_msgTypes[70]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6047,7 +6108,7 @@ func (x *OpenSnapshotRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use OpenSnapshotRequest.ProtoReflect.Descriptor instead.
 func (*OpenSnapshotRequest) Descriptor() ([]byte, []int) {
-	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{69}
+	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{70}
 }
 
 func (x *OpenSnapshotRequest) GetPath() string {
@@ -6112,7 +6173,7 @@ type OpenSnapshotReply struct {
 
 func (x *OpenSnapshotReply) Reset() {
 	*x = OpenSnapshotReply{}
-	mi := &file_meta_metapb_meta_proto_msgTypes[70]
+	mi := &file_meta_metapb_meta_proto_msgTypes[71]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6124,7 +6185,7 @@ func (x *OpenSnapshotReply) String() string {
 func (*OpenSnapshotReply) ProtoMessage() {}
 
 func (x *OpenSnapshotReply) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_metapb_meta_proto_msgTypes[70]
+	mi := &file_meta_metapb_meta_proto_msgTypes[71]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6137,7 +6198,7 @@ func (x *OpenSnapshotReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use OpenSnapshotReply.ProtoReflect.Descriptor instead.
 func (*OpenSnapshotReply) Descriptor() ([]byte, []int) {
-	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{70}
+	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{71}
 }
 
 func (x *OpenSnapshotReply) GetSnapshot() *Snapshot {
@@ -6186,7 +6247,7 @@ type ReadLimits struct {
 
 func (x *ReadLimits) Reset() {
 	*x = ReadLimits{}
-	mi := &file_meta_metapb_meta_proto_msgTypes[71]
+	mi := &file_meta_metapb_meta_proto_msgTypes[72]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6198,7 +6259,7 @@ func (x *ReadLimits) String() string {
 func (*ReadLimits) ProtoMessage() {}
 
 func (x *ReadLimits) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_metapb_meta_proto_msgTypes[71]
+	mi := &file_meta_metapb_meta_proto_msgTypes[72]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6211,7 +6272,7 @@ func (x *ReadLimits) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReadLimits.ProtoReflect.Descriptor instead.
 func (*ReadLimits) Descriptor() ([]byte, []int) {
-	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{71}
+	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{72}
 }
 
 func (x *ReadLimits) GetVolume() uint64 {
@@ -6245,7 +6306,7 @@ type CloneRequest struct {
 
 func (x *CloneRequest) Reset() {
 	*x = CloneRequest{}
-	mi := &file_meta_metapb_meta_proto_msgTypes[72]
+	mi := &file_meta_metapb_meta_proto_msgTypes[73]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6257,7 +6318,7 @@ func (x *CloneRequest) String() string {
 func (*CloneRequest) ProtoMessage() {}
 
 func (x *CloneRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_metapb_meta_proto_msgTypes[72]
+	mi := &file_meta_metapb_meta_proto_msgTypes[73]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6270,7 +6331,7 @@ func (x *CloneRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CloneRequest.ProtoReflect.Descriptor instead.
 func (*CloneRequest) Descriptor() ([]byte, []int) {
-	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{72}
+	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{73}
 }
 
 func (x *CloneRequest) GetPath() string {
@@ -6340,7 +6401,7 @@ type SwitchSnapshotRequest struct {
 
 func (x *SwitchSnapshotRequest) Reset() {
 	*x = SwitchSnapshotRequest{}
-	mi := &file_meta_metapb_meta_proto_msgTypes[73]
+	mi := &file_meta_metapb_meta_proto_msgTypes[74]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6352,7 +6413,7 @@ func (x *SwitchSnapshotRequest) String() string {
 func (*SwitchSnapshotRequest) ProtoMessage() {}
 
 func (x *SwitchSnapshotRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_metapb_meta_proto_msgTypes[73]
+	mi := &file_meta_metapb_meta_proto_msgTypes[74]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6365,7 +6426,7 @@ func (x *SwitchSnapshotRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SwitchSnapshotRequest.ProtoReflect.Descriptor instead.
 func (*SwitchSnapshotRequest) Descriptor() ([]byte, []int) {
-	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{73}
+	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{74}
 }
 
 func (x *SwitchSnapshotRequest) GetId() []byte {
@@ -6392,7 +6453,7 @@ type FlattenRequest struct {
 
 func (x *FlattenRequest) Reset() {
 	*x = FlattenRequest{}
-	mi := &file_meta_metapb_meta_proto_msgTypes[74]
+	mi := &file_meta_metapb_meta_proto_msgTypes[75]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6404,7 +6465,7 @@ func (x *FlattenRequest) String() string {
 func (*FlattenRequest) ProtoMessage() {}
 
 func (x *FlattenRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_metapb_meta_proto_msgTypes[74]
+	mi := &file_meta_metapb_meta_proto_msgTypes[75]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6417,7 +6478,7 @@ func (x *FlattenRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FlattenRequest.ProtoReflect.Descriptor instead.
 func (*FlattenRequest) Descriptor() ([]byte, []int) {
-	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{74}
+	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{75}
 }
 
 func (x *FlattenRequest) GetPath() string {
@@ -6446,7 +6507,7 @@ type FlattenedRequest struct {
 
 func (x *FlattenedRequest) Reset() {
 	*x = FlattenedRequest{}
-	mi := &file_meta_metapb_meta_proto_msgTypes[75]
+	mi := &file_meta_metapb_meta_proto_msgTypes[76]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6458,7 +6519,7 @@ func (x *FlattenedRequest) String() string {
 func (*FlattenedRequest) ProtoMessage() {}
 
 func (x *FlattenedRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_metapb_meta_proto_msgTypes[75]
+	mi := &file_meta_metapb_meta_proto_msgTypes[76]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6471,7 +6532,7 @@ func (x *FlattenedRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FlattenedRequest.ProtoReflect.Descriptor instead.
 func (*FlattenedRequest) Descriptor() ([]byte, []int) {
-	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{75}
+	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{76}
 }
 
 func (x *FlattenedRequest) GetClient() *Client {
@@ -6503,7 +6564,7 @@ type FlattenedReply struct {
 
 func (x *FlattenedReply) Reset() {
 	*x = FlattenedReply{}
-	mi := &file_meta_metapb_meta_proto_msgTypes[76]
+	mi := &file_meta_metapb_meta_proto_msgTypes[77]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6515,7 +6576,7 @@ func (x *FlattenedReply) String() string {
 func (*FlattenedReply) ProtoMessage() {}
 
 func (x *FlattenedReply) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_metapb_meta_proto_msgTypes[76]
+	mi := &file_meta_metapb_meta_proto_msgTypes[77]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6528,7 +6589,7 @@ func (x *FlattenedReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FlattenedReply.ProtoReflect.Descriptor instead.
 func (*FlattenedReply) Descriptor() ([]byte, []int) {
-	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{76}
+	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{77}
 }
 
 type ListPendingRequest struct {
@@ -6540,7 +6601,7 @@ type ListPendingRequest struct {
 
 func (x *ListPendingRequest) Reset() {
 	*x = ListPendingRequest{}
-	mi := &file_meta_metapb_meta_proto_msgTypes[77]
+	mi := &file_meta_metapb_meta_proto_msgTypes[78]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6552,7 +6613,7 @@ func (x *ListPendingRequest) String() string {
 func (*ListPendingRequest) ProtoMessage() {}
 
 func (x *ListPendingRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_metapb_meta_proto_msgTypes[77]
+	mi := &file_meta_metapb_meta_proto_msgTypes[78]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6565,7 +6626,7 @@ func (x *ListPendingRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListPendingRequest.ProtoReflect.Descriptor instead.
 func (*ListPendingRequest) Descriptor() ([]byte, []int) {
-	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{77}
+	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{78}
 }
 
 func (x *ListPendingRequest) GetPath() string {
@@ -6585,7 +6646,7 @@ type ListPendingReply struct {
 
 func (x *ListPendingReply) Reset() {
 	*x = ListPendingReply{}
-	mi := &file_meta_metapb_meta_proto_msgTypes[78]
+	mi := &file_meta_metapb_meta_proto_msgTypes[79]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6597,7 +6658,7 @@ func (x *ListPendingReply) String() string {
 func (*ListPendingReply) ProtoMessage() {}
 
 func (x *ListPendingReply) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_metapb_meta_proto_msgTypes[78]
+	mi := &file_meta_metapb_meta_proto_msgTypes[79]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6610,7 +6671,7 @@ func (x *ListPendingReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListPendingReply.ProtoReflect.Descriptor instead.
 func (*ListPendingReply) Descriptor() ([]byte, []int) {
-	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{78}
+	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{79}
 }
 
 func (x *ListPendingReply) GetDeletions() []*PendingDeletion {
@@ -6643,7 +6704,7 @@ type PendingDeletion struct {
 
 func (x *PendingDeletion) Reset() {
 	*x = PendingDeletion{}
-	mi := &file_meta_metapb_meta_proto_msgTypes[79]
+	mi := &file_meta_metapb_meta_proto_msgTypes[80]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6655,7 +6716,7 @@ func (x *PendingDeletion) String() string {
 func (*PendingDeletion) ProtoMessage() {}
 
 func (x *PendingDeletion) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_metapb_meta_proto_msgTypes[79]
+	mi := &file_meta_metapb_meta_proto_msgTypes[80]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6668,7 +6729,7 @@ func (x *PendingDeletion) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PendingDeletion.ProtoReflect.Descriptor instead.
 func (*PendingDeletion) Descriptor() ([]byte, []int) {
-	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{79}
+	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{80}
 }
 
 func (x *PendingDeletion) GetPath() string {
@@ -6736,7 +6797,7 @@ type Consolidation struct {
 
 func (x *Consolidation) Reset() {
 	*x = Consolidation{}
-	mi := &file_meta_metapb_meta_proto_msgTypes[80]
+	mi := &file_meta_metapb_meta_proto_msgTypes[81]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6748,7 +6809,7 @@ func (x *Consolidation) String() string {
 func (*Consolidation) ProtoMessage() {}
 
 func (x *Consolidation) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_metapb_meta_proto_msgTypes[80]
+	mi := &file_meta_metapb_meta_proto_msgTypes[81]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6761,7 +6822,7 @@ func (x *Consolidation) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Consolidation.ProtoReflect.Descriptor instead.
 func (*Consolidation) Descriptor() ([]byte, []int) {
-	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{80}
+	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{81}
 }
 
 func (x *Consolidation) GetPath() string {
@@ -6822,7 +6883,7 @@ type TooDeep struct {
 
 func (x *TooDeep) Reset() {
 	*x = TooDeep{}
-	mi := &file_meta_metapb_meta_proto_msgTypes[81]
+	mi := &file_meta_metapb_meta_proto_msgTypes[82]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6834,7 +6895,7 @@ func (x *TooDeep) String() string {
 func (*TooDeep) ProtoMessage() {}
 
 func (x *TooDeep) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_metapb_meta_proto_msgTypes[81]
+	mi := &file_meta_metapb_meta_proto_msgTypes[82]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6847,7 +6908,7 @@ func (x *TooDeep) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TooDeep.ProtoReflect.Descriptor instead.
 func (*TooDeep) Descriptor() ([]byte, []int) {
-	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{81}
+	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{82}
 }
 
 type OrdersRequest struct {
@@ -6859,7 +6920,7 @@ type OrdersRequest struct {
 
 func (x *OrdersRequest) Reset() {
 	*x = OrdersRequest{}
-	mi := &file_meta_metapb_meta_proto_msgTypes[82]
+	mi := &file_meta_metapb_meta_proto_msgTypes[83]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6871,7 +6932,7 @@ func (x *OrdersRequest) String() string {
 func (*OrdersRequest) ProtoMessage() {}
 
 func (x *OrdersRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_metapb_meta_proto_msgTypes[82]
+	mi := &file_meta_metapb_meta_proto_msgTypes[83]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6884,7 +6945,7 @@ func (x *OrdersRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use OrdersRequest.ProtoReflect.Descriptor instead.
 func (*OrdersRequest) Descriptor() ([]byte, []int) {
-	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{82}
+	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{83}
 }
 
 func (x *OrdersRequest) GetClient() *Client {
@@ -6914,7 +6975,7 @@ type Order struct {
 
 func (x *Order) Reset() {
 	*x = Order{}
-	mi := &file_meta_metapb_meta_proto_msgTypes[83]
+	mi := &file_meta_metapb_meta_proto_msgTypes[84]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6926,7 +6987,7 @@ func (x *Order) String() string {
 func (*Order) ProtoMessage() {}
 
 func (x *Order) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_metapb_meta_proto_msgTypes[83]
+	mi := &file_meta_metapb_meta_proto_msgTypes[84]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6939,7 +7000,7 @@ func (x *Order) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Order.ProtoReflect.Descriptor instead.
 func (*Order) Descriptor() ([]byte, []int) {
-	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{83}
+	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{84}
 }
 
 func (x *Order) GetRequest() []byte {
@@ -6998,7 +7059,7 @@ type HoldRequest struct {
 
 func (x *HoldRequest) Reset() {
 	*x = HoldRequest{}
-	mi := &file_meta_metapb_meta_proto_msgTypes[84]
+	mi := &file_meta_metapb_meta_proto_msgTypes[85]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7010,7 +7071,7 @@ func (x *HoldRequest) String() string {
 func (*HoldRequest) ProtoMessage() {}
 
 func (x *HoldRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_metapb_meta_proto_msgTypes[84]
+	mi := &file_meta_metapb_meta_proto_msgTypes[85]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7023,7 +7084,7 @@ func (x *HoldRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HoldRequest.ProtoReflect.Descriptor instead.
 func (*HoldRequest) Descriptor() ([]byte, []int) {
-	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{84}
+	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{85}
 }
 
 func (x *HoldRequest) GetClient() *Client {
@@ -7079,7 +7140,7 @@ type HoldReply struct {
 
 func (x *HoldReply) Reset() {
 	*x = HoldReply{}
-	mi := &file_meta_metapb_meta_proto_msgTypes[85]
+	mi := &file_meta_metapb_meta_proto_msgTypes[86]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7091,7 +7152,7 @@ func (x *HoldReply) String() string {
 func (*HoldReply) ProtoMessage() {}
 
 func (x *HoldReply) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_metapb_meta_proto_msgTypes[85]
+	mi := &file_meta_metapb_meta_proto_msgTypes[86]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7104,7 +7165,7 @@ func (x *HoldReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HoldReply.ProtoReflect.Descriptor instead.
 func (*HoldReply) Descriptor() ([]byte, []int) {
-	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{85}
+	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{86}
 }
 
 func (x *HoldReply) GetTaken() bool {
@@ -7134,7 +7195,7 @@ type SnapshotFlushedRequest struct {
 
 func (x *SnapshotFlushedRequest) Reset() {
 	*x = SnapshotFlushedRequest{}
-	mi := &file_meta_metapb_meta_proto_msgTypes[86]
+	mi := &file_meta_metapb_meta_proto_msgTypes[87]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7146,7 +7207,7 @@ func (x *SnapshotFlushedRequest) String() string {
 func (*SnapshotFlushedRequest) ProtoMessage() {}
 
 func (x *SnapshotFlushedRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_metapb_meta_proto_msgTypes[86]
+	mi := &file_meta_metapb_meta_proto_msgTypes[87]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7159,7 +7220,7 @@ func (x *SnapshotFlushedRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SnapshotFlushedRequest.ProtoReflect.Descriptor instead.
 func (*SnapshotFlushedRequest) Descriptor() ([]byte, []int) {
-	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{86}
+	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{87}
 }
 
 func (x *SnapshotFlushedRequest) GetClient() *Client {
@@ -7198,7 +7259,7 @@ type SnapshotFlushedReply struct {
 
 func (x *SnapshotFlushedReply) Reset() {
 	*x = SnapshotFlushedReply{}
-	mi := &file_meta_metapb_meta_proto_msgTypes[87]
+	mi := &file_meta_metapb_meta_proto_msgTypes[88]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7210,7 +7271,7 @@ func (x *SnapshotFlushedReply) String() string {
 func (*SnapshotFlushedReply) ProtoMessage() {}
 
 func (x *SnapshotFlushedReply) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_metapb_meta_proto_msgTypes[87]
+	mi := &file_meta_metapb_meta_proto_msgTypes[88]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7223,7 +7284,7 @@ func (x *SnapshotFlushedReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SnapshotFlushedReply.ProtoReflect.Descriptor instead.
 func (*SnapshotFlushedReply) Descriptor() ([]byte, []int) {
-	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{87}
+	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{88}
 }
 
 // IO is what a client, a file or a chunk server did lately: over the last 20 s, or since it began, if that is later. Whoever sends it has computed the averages, so that the
@@ -7243,7 +7304,7 @@ type IO struct {
 
 func (x *IO) Reset() {
 	*x = IO{}
-	mi := &file_meta_metapb_meta_proto_msgTypes[88]
+	mi := &file_meta_metapb_meta_proto_msgTypes[89]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7255,7 +7316,7 @@ func (x *IO) String() string {
 func (*IO) ProtoMessage() {}
 
 func (x *IO) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_metapb_meta_proto_msgTypes[88]
+	mi := &file_meta_metapb_meta_proto_msgTypes[89]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7268,7 +7329,7 @@ func (x *IO) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use IO.ProtoReflect.Descriptor instead.
 func (*IO) Descriptor() ([]byte, []int) {
-	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{88}
+	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{89}
 }
 
 func (x *IO) GetReadBytes() uint64 {
@@ -7334,7 +7395,7 @@ type Activity struct {
 
 func (x *Activity) Reset() {
 	*x = Activity{}
-	mi := &file_meta_metapb_meta_proto_msgTypes[89]
+	mi := &file_meta_metapb_meta_proto_msgTypes[90]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7346,7 +7407,7 @@ func (x *Activity) String() string {
 func (*Activity) ProtoMessage() {}
 
 func (x *Activity) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_metapb_meta_proto_msgTypes[89]
+	mi := &file_meta_metapb_meta_proto_msgTypes[90]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7359,7 +7420,7 @@ func (x *Activity) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Activity.ProtoReflect.Descriptor instead.
 func (*Activity) Descriptor() ([]byte, []int) {
-	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{89}
+	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{90}
 }
 
 func (x *Activity) GetIo() *IO {
@@ -7405,7 +7466,7 @@ type DiskLoad struct {
 
 func (x *DiskLoad) Reset() {
 	*x = DiskLoad{}
-	mi := &file_meta_metapb_meta_proto_msgTypes[90]
+	mi := &file_meta_metapb_meta_proto_msgTypes[91]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7417,7 +7478,7 @@ func (x *DiskLoad) String() string {
 func (*DiskLoad) ProtoMessage() {}
 
 func (x *DiskLoad) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_metapb_meta_proto_msgTypes[90]
+	mi := &file_meta_metapb_meta_proto_msgTypes[91]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7430,7 +7491,7 @@ func (x *DiskLoad) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DiskLoad.ProtoReflect.Descriptor instead.
 func (*DiskLoad) Descriptor() ([]byte, []int) {
-	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{90}
+	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{91}
 }
 
 func (x *DiskLoad) GetBusy() float32 {
@@ -7487,7 +7548,7 @@ type StatusRequest struct {
 
 func (x *StatusRequest) Reset() {
 	*x = StatusRequest{}
-	mi := &file_meta_metapb_meta_proto_msgTypes[91]
+	mi := &file_meta_metapb_meta_proto_msgTypes[92]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7499,7 +7560,7 @@ func (x *StatusRequest) String() string {
 func (*StatusRequest) ProtoMessage() {}
 
 func (x *StatusRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_metapb_meta_proto_msgTypes[91]
+	mi := &file_meta_metapb_meta_proto_msgTypes[92]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7512,7 +7573,7 @@ func (x *StatusRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StatusRequest.ProtoReflect.Descriptor instead.
 func (*StatusRequest) Descriptor() ([]byte, []int) {
-	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{91}
+	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{92}
 }
 
 func (x *StatusRequest) GetClients() bool {
@@ -7582,7 +7643,7 @@ type StatusReply struct {
 
 func (x *StatusReply) Reset() {
 	*x = StatusReply{}
-	mi := &file_meta_metapb_meta_proto_msgTypes[92]
+	mi := &file_meta_metapb_meta_proto_msgTypes[93]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7594,7 +7655,7 @@ func (x *StatusReply) String() string {
 func (*StatusReply) ProtoMessage() {}
 
 func (x *StatusReply) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_metapb_meta_proto_msgTypes[92]
+	mi := &file_meta_metapb_meta_proto_msgTypes[93]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7607,7 +7668,7 @@ func (x *StatusReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StatusReply.ProtoReflect.Descriptor instead.
 func (*StatusReply) Descriptor() ([]byte, []int) {
-	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{92}
+	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{93}
 }
 
 func (x *StatusReply) GetCluster() string {
@@ -7930,7 +7991,7 @@ type Growth struct {
 
 func (x *Growth) Reset() {
 	*x = Growth{}
-	mi := &file_meta_metapb_meta_proto_msgTypes[93]
+	mi := &file_meta_metapb_meta_proto_msgTypes[94]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7942,7 +8003,7 @@ func (x *Growth) String() string {
 func (*Growth) ProtoMessage() {}
 
 func (x *Growth) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_metapb_meta_proto_msgTypes[93]
+	mi := &file_meta_metapb_meta_proto_msgTypes[94]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7955,7 +8016,7 @@ func (x *Growth) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Growth.ProtoReflect.Descriptor instead.
 func (*Growth) Descriptor() ([]byte, []int) {
-	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{93}
+	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{94}
 }
 
 func (x *Growth) GetBytesPerDay() int64 {
@@ -7992,7 +8053,7 @@ type RebuildSpace struct {
 
 func (x *RebuildSpace) Reset() {
 	*x = RebuildSpace{}
-	mi := &file_meta_metapb_meta_proto_msgTypes[94]
+	mi := &file_meta_metapb_meta_proto_msgTypes[95]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8004,7 +8065,7 @@ func (x *RebuildSpace) String() string {
 func (*RebuildSpace) ProtoMessage() {}
 
 func (x *RebuildSpace) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_metapb_meta_proto_msgTypes[94]
+	mi := &file_meta_metapb_meta_proto_msgTypes[95]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8017,7 +8078,7 @@ func (x *RebuildSpace) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RebuildSpace.ProtoReflect.Descriptor instead.
 func (*RebuildSpace) Descriptor() ([]byte, []int) {
-	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{94}
+	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{95}
 }
 
 func (x *RebuildSpace) GetDomain() string {
@@ -8062,7 +8123,7 @@ type ActiveClient struct {
 
 func (x *ActiveClient) Reset() {
 	*x = ActiveClient{}
-	mi := &file_meta_metapb_meta_proto_msgTypes[95]
+	mi := &file_meta_metapb_meta_proto_msgTypes[96]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8074,7 +8135,7 @@ func (x *ActiveClient) String() string {
 func (*ActiveClient) ProtoMessage() {}
 
 func (x *ActiveClient) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_metapb_meta_proto_msgTypes[95]
+	mi := &file_meta_metapb_meta_proto_msgTypes[96]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8087,7 +8148,7 @@ func (x *ActiveClient) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ActiveClient.ProtoReflect.Descriptor instead.
 func (*ActiveClient) Descriptor() ([]byte, []int) {
-	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{95}
+	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{96}
 }
 
 func (x *ActiveClient) GetId() string {
@@ -8135,7 +8196,7 @@ type ActiveVolume struct {
 
 func (x *ActiveVolume) Reset() {
 	*x = ActiveVolume{}
-	mi := &file_meta_metapb_meta_proto_msgTypes[96]
+	mi := &file_meta_metapb_meta_proto_msgTypes[97]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8147,7 +8208,7 @@ func (x *ActiveVolume) String() string {
 func (*ActiveVolume) ProtoMessage() {}
 
 func (x *ActiveVolume) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_metapb_meta_proto_msgTypes[96]
+	mi := &file_meta_metapb_meta_proto_msgTypes[97]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8160,7 +8221,7 @@ func (x *ActiveVolume) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ActiveVolume.ProtoReflect.Descriptor instead.
 func (*ActiveVolume) Descriptor() ([]byte, []int) {
-	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{96}
+	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{97}
 }
 
 func (x *ActiveVolume) GetPath() string {
@@ -8189,7 +8250,7 @@ type Replication struct {
 
 func (x *Replication) Reset() {
 	*x = Replication{}
-	mi := &file_meta_metapb_meta_proto_msgTypes[97]
+	mi := &file_meta_metapb_meta_proto_msgTypes[98]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8201,7 +8262,7 @@ func (x *Replication) String() string {
 func (*Replication) ProtoMessage() {}
 
 func (x *Replication) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_metapb_meta_proto_msgTypes[97]
+	mi := &file_meta_metapb_meta_proto_msgTypes[98]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8214,7 +8275,7 @@ func (x *Replication) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Replication.ProtoReflect.Descriptor instead.
 func (*Replication) Descriptor() ([]byte, []int) {
-	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{97}
+	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{98}
 }
 
 func (x *Replication) GetNorm() uint32 {
@@ -8251,7 +8312,7 @@ type Room struct {
 
 func (x *Room) Reset() {
 	*x = Room{}
-	mi := &file_meta_metapb_meta_proto_msgTypes[98]
+	mi := &file_meta_metapb_meta_proto_msgTypes[99]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8263,7 +8324,7 @@ func (x *Room) String() string {
 func (*Room) ProtoMessage() {}
 
 func (x *Room) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_metapb_meta_proto_msgTypes[98]
+	mi := &file_meta_metapb_meta_proto_msgTypes[99]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8276,7 +8337,7 @@ func (x *Room) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Room.ProtoReflect.Descriptor instead.
 func (*Room) Descriptor() ([]byte, []int) {
-	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{98}
+	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{99}
 }
 
 func (x *Room) GetTier() uint32 {
@@ -8327,7 +8388,7 @@ type ChunkStates struct {
 
 func (x *ChunkStates) Reset() {
 	*x = ChunkStates{}
-	mi := &file_meta_metapb_meta_proto_msgTypes[99]
+	mi := &file_meta_metapb_meta_proto_msgTypes[100]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8339,7 +8400,7 @@ func (x *ChunkStates) String() string {
 func (*ChunkStates) ProtoMessage() {}
 
 func (x *ChunkStates) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_metapb_meta_proto_msgTypes[99]
+	mi := &file_meta_metapb_meta_proto_msgTypes[100]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8352,7 +8413,7 @@ func (x *ChunkStates) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ChunkStates.ProtoReflect.Descriptor instead.
 func (*ChunkStates) Descriptor() ([]byte, []int) {
-	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{99}
+	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{100}
 }
 
 func (x *ChunkStates) GetOffline() uint64 {
@@ -8444,7 +8505,7 @@ type Network struct {
 
 func (x *Network) Reset() {
 	*x = Network{}
-	mi := &file_meta_metapb_meta_proto_msgTypes[100]
+	mi := &file_meta_metapb_meta_proto_msgTypes[101]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8456,7 +8517,7 @@ func (x *Network) String() string {
 func (*Network) ProtoMessage() {}
 
 func (x *Network) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_metapb_meta_proto_msgTypes[100]
+	mi := &file_meta_metapb_meta_proto_msgTypes[101]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8469,7 +8530,7 @@ func (x *Network) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Network.ProtoReflect.Descriptor instead.
 func (*Network) Descriptor() ([]byte, []int) {
-	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{100}
+	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{101}
 }
 
 func (x *Network) GetName() string {
@@ -8512,7 +8573,7 @@ type Condition struct {
 
 func (x *Condition) Reset() {
 	*x = Condition{}
-	mi := &file_meta_metapb_meta_proto_msgTypes[101]
+	mi := &file_meta_metapb_meta_proto_msgTypes[102]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8524,7 +8585,7 @@ func (x *Condition) String() string {
 func (*Condition) ProtoMessage() {}
 
 func (x *Condition) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_metapb_meta_proto_msgTypes[101]
+	mi := &file_meta_metapb_meta_proto_msgTypes[102]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8537,7 +8598,7 @@ func (x *Condition) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Condition.ProtoReflect.Descriptor instead.
 func (*Condition) Descriptor() ([]byte, []int) {
-	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{101}
+	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{102}
 }
 
 func (x *Condition) GetCode() string {
@@ -8629,7 +8690,7 @@ type Recovery struct {
 
 func (x *Recovery) Reset() {
 	*x = Recovery{}
-	mi := &file_meta_metapb_meta_proto_msgTypes[102]
+	mi := &file_meta_metapb_meta_proto_msgTypes[103]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8641,7 +8702,7 @@ func (x *Recovery) String() string {
 func (*Recovery) ProtoMessage() {}
 
 func (x *Recovery) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_metapb_meta_proto_msgTypes[102]
+	mi := &file_meta_metapb_meta_proto_msgTypes[103]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8654,7 +8715,7 @@ func (x *Recovery) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Recovery.ProtoReflect.Descriptor instead.
 func (*Recovery) Descriptor() ([]byte, []int) {
-	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{102}
+	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{103}
 }
 
 func (x *Recovery) GetQueued() uint64 {
@@ -8744,7 +8805,7 @@ type Mds struct {
 
 func (x *Mds) Reset() {
 	*x = Mds{}
-	mi := &file_meta_metapb_meta_proto_msgTypes[103]
+	mi := &file_meta_metapb_meta_proto_msgTypes[104]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8756,7 +8817,7 @@ func (x *Mds) String() string {
 func (*Mds) ProtoMessage() {}
 
 func (x *Mds) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_metapb_meta_proto_msgTypes[103]
+	mi := &file_meta_metapb_meta_proto_msgTypes[104]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8769,7 +8830,7 @@ func (x *Mds) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Mds.ProtoReflect.Descriptor instead.
 func (*Mds) Descriptor() ([]byte, []int) {
-	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{103}
+	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{104}
 }
 
 func (x *Mds) GetId() uint64 {
@@ -8849,7 +8910,7 @@ type MdsLoad struct {
 
 func (x *MdsLoad) Reset() {
 	*x = MdsLoad{}
-	mi := &file_meta_metapb_meta_proto_msgTypes[104]
+	mi := &file_meta_metapb_meta_proto_msgTypes[105]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8861,7 +8922,7 @@ func (x *MdsLoad) String() string {
 func (*MdsLoad) ProtoMessage() {}
 
 func (x *MdsLoad) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_metapb_meta_proto_msgTypes[104]
+	mi := &file_meta_metapb_meta_proto_msgTypes[105]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8874,7 +8935,7 @@ func (x *MdsLoad) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MdsLoad.ProtoReflect.Descriptor instead.
 func (*MdsLoad) Descriptor() ([]byte, []int) {
-	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{104}
+	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{105}
 }
 
 func (x *MdsLoad) GetUptimeSeconds() uint64 {
@@ -8921,7 +8982,7 @@ type MembersRequest struct {
 
 func (x *MembersRequest) Reset() {
 	*x = MembersRequest{}
-	mi := &file_meta_metapb_meta_proto_msgTypes[105]
+	mi := &file_meta_metapb_meta_proto_msgTypes[106]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8933,7 +8994,7 @@ func (x *MembersRequest) String() string {
 func (*MembersRequest) ProtoMessage() {}
 
 func (x *MembersRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_metapb_meta_proto_msgTypes[105]
+	mi := &file_meta_metapb_meta_proto_msgTypes[106]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8946,7 +9007,7 @@ func (x *MembersRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MembersRequest.ProtoReflect.Descriptor instead.
 func (*MembersRequest) Descriptor() ([]byte, []int) {
-	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{105}
+	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{106}
 }
 
 func (x *MembersRequest) GetUnreachable() string {
@@ -8979,7 +9040,7 @@ type MembersReply struct {
 
 func (x *MembersReply) Reset() {
 	*x = MembersReply{}
-	mi := &file_meta_metapb_meta_proto_msgTypes[106]
+	mi := &file_meta_metapb_meta_proto_msgTypes[107]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8991,7 +9052,7 @@ func (x *MembersReply) String() string {
 func (*MembersReply) ProtoMessage() {}
 
 func (x *MembersReply) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_metapb_meta_proto_msgTypes[106]
+	mi := &file_meta_metapb_meta_proto_msgTypes[107]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9004,7 +9065,7 @@ func (x *MembersReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MembersReply.ProtoReflect.Descriptor instead.
 func (*MembersReply) Descriptor() ([]byte, []int) {
-	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{106}
+	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{107}
 }
 
 func (x *MembersReply) GetClientAddresses() []string {
@@ -9122,7 +9183,7 @@ type JoinMdsRequest struct {
 
 func (x *JoinMdsRequest) Reset() {
 	*x = JoinMdsRequest{}
-	mi := &file_meta_metapb_meta_proto_msgTypes[107]
+	mi := &file_meta_metapb_meta_proto_msgTypes[108]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9134,7 +9195,7 @@ func (x *JoinMdsRequest) String() string {
 func (*JoinMdsRequest) ProtoMessage() {}
 
 func (x *JoinMdsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_metapb_meta_proto_msgTypes[107]
+	mi := &file_meta_metapb_meta_proto_msgTypes[108]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9147,7 +9208,7 @@ func (x *JoinMdsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use JoinMdsRequest.ProtoReflect.Descriptor instead.
 func (*JoinMdsRequest) Descriptor() ([]byte, []int) {
-	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{107}
+	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{108}
 }
 
 func (x *JoinMdsRequest) GetCluster() string {
@@ -9219,7 +9280,7 @@ type JoinMdsReply struct {
 
 func (x *JoinMdsReply) Reset() {
 	*x = JoinMdsReply{}
-	mi := &file_meta_metapb_meta_proto_msgTypes[108]
+	mi := &file_meta_metapb_meta_proto_msgTypes[109]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9231,7 +9292,7 @@ func (x *JoinMdsReply) String() string {
 func (*JoinMdsReply) ProtoMessage() {}
 
 func (x *JoinMdsReply) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_metapb_meta_proto_msgTypes[108]
+	mi := &file_meta_metapb_meta_proto_msgTypes[109]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9244,7 +9305,7 @@ func (x *JoinMdsReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use JoinMdsReply.ProtoReflect.Descriptor instead.
 func (*JoinMdsReply) Descriptor() ([]byte, []int) {
-	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{108}
+	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{109}
 }
 
 func (x *JoinMdsReply) GetId() uint64 {
@@ -9311,7 +9372,7 @@ type PresentMdsRequest struct {
 
 func (x *PresentMdsRequest) Reset() {
 	*x = PresentMdsRequest{}
-	mi := &file_meta_metapb_meta_proto_msgTypes[109]
+	mi := &file_meta_metapb_meta_proto_msgTypes[110]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9323,7 +9384,7 @@ func (x *PresentMdsRequest) String() string {
 func (*PresentMdsRequest) ProtoMessage() {}
 
 func (x *PresentMdsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_metapb_meta_proto_msgTypes[109]
+	mi := &file_meta_metapb_meta_proto_msgTypes[110]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9336,7 +9397,7 @@ func (x *PresentMdsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PresentMdsRequest.ProtoReflect.Descriptor instead.
 func (*PresentMdsRequest) Descriptor() ([]byte, []int) {
-	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{109}
+	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{110}
 }
 
 func (x *PresentMdsRequest) GetId() uint64 {
@@ -9496,7 +9557,7 @@ type DiskSpace struct {
 
 func (x *DiskSpace) Reset() {
 	*x = DiskSpace{}
-	mi := &file_meta_metapb_meta_proto_msgTypes[110]
+	mi := &file_meta_metapb_meta_proto_msgTypes[111]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9508,7 +9569,7 @@ func (x *DiskSpace) String() string {
 func (*DiskSpace) ProtoMessage() {}
 
 func (x *DiskSpace) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_metapb_meta_proto_msgTypes[110]
+	mi := &file_meta_metapb_meta_proto_msgTypes[111]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9521,7 +9582,7 @@ func (x *DiskSpace) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DiskSpace.ProtoReflect.Descriptor instead.
 func (*DiskSpace) Descriptor() ([]byte, []int) {
-	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{110}
+	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{111}
 }
 
 func (x *DiskSpace) GetFree() uint64 {
@@ -9551,7 +9612,7 @@ type PresentMdsReply struct {
 
 func (x *PresentMdsReply) Reset() {
 	*x = PresentMdsReply{}
-	mi := &file_meta_metapb_meta_proto_msgTypes[111]
+	mi := &file_meta_metapb_meta_proto_msgTypes[112]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9563,7 +9624,7 @@ func (x *PresentMdsReply) String() string {
 func (*PresentMdsReply) ProtoMessage() {}
 
 func (x *PresentMdsReply) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_metapb_meta_proto_msgTypes[111]
+	mi := &file_meta_metapb_meta_proto_msgTypes[112]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9576,7 +9637,7 @@ func (x *PresentMdsReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PresentMdsReply.ProtoReflect.Descriptor instead.
 func (*PresentMdsReply) Descriptor() ([]byte, []int) {
-	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{111}
+	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{112}
 }
 
 func (x *PresentMdsReply) GetRemoved() bool {
@@ -9622,7 +9683,7 @@ type ListNodesRequest struct {
 
 func (x *ListNodesRequest) Reset() {
 	*x = ListNodesRequest{}
-	mi := &file_meta_metapb_meta_proto_msgTypes[112]
+	mi := &file_meta_metapb_meta_proto_msgTypes[113]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9634,7 +9695,7 @@ func (x *ListNodesRequest) String() string {
 func (*ListNodesRequest) ProtoMessage() {}
 
 func (x *ListNodesRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_metapb_meta_proto_msgTypes[112]
+	mi := &file_meta_metapb_meta_proto_msgTypes[113]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9647,7 +9708,7 @@ func (x *ListNodesRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListNodesRequest.ProtoReflect.Descriptor instead.
 func (*ListNodesRequest) Descriptor() ([]byte, []int) {
-	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{112}
+	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{113}
 }
 
 type ListNodesReply struct {
@@ -9662,7 +9723,7 @@ type ListNodesReply struct {
 
 func (x *ListNodesReply) Reset() {
 	*x = ListNodesReply{}
-	mi := &file_meta_metapb_meta_proto_msgTypes[113]
+	mi := &file_meta_metapb_meta_proto_msgTypes[114]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9674,7 +9735,7 @@ func (x *ListNodesReply) String() string {
 func (*ListNodesReply) ProtoMessage() {}
 
 func (x *ListNodesReply) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_metapb_meta_proto_msgTypes[113]
+	mi := &file_meta_metapb_meta_proto_msgTypes[114]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9687,7 +9748,7 @@ func (x *ListNodesReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListNodesReply.ProtoReflect.Descriptor instead.
 func (*ListNodesReply) Descriptor() ([]byte, []int) {
-	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{113}
+	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{114}
 }
 
 func (x *ListNodesReply) GetNodes() []*CertifiedNode {
@@ -9732,7 +9793,7 @@ type CertifiedNode struct {
 
 func (x *CertifiedNode) Reset() {
 	*x = CertifiedNode{}
-	mi := &file_meta_metapb_meta_proto_msgTypes[114]
+	mi := &file_meta_metapb_meta_proto_msgTypes[115]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9744,7 +9805,7 @@ func (x *CertifiedNode) String() string {
 func (*CertifiedNode) ProtoMessage() {}
 
 func (x *CertifiedNode) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_metapb_meta_proto_msgTypes[114]
+	mi := &file_meta_metapb_meta_proto_msgTypes[115]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9757,7 +9818,7 @@ func (x *CertifiedNode) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CertifiedNode.ProtoReflect.Descriptor instead.
 func (*CertifiedNode) Descriptor() ([]byte, []int) {
-	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{114}
+	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{115}
 }
 
 func (x *CertifiedNode) GetId() []byte {
@@ -9812,7 +9873,7 @@ type RevokeNodeRequest struct {
 
 func (x *RevokeNodeRequest) Reset() {
 	*x = RevokeNodeRequest{}
-	mi := &file_meta_metapb_meta_proto_msgTypes[115]
+	mi := &file_meta_metapb_meta_proto_msgTypes[116]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9824,7 +9885,7 @@ func (x *RevokeNodeRequest) String() string {
 func (*RevokeNodeRequest) ProtoMessage() {}
 
 func (x *RevokeNodeRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_metapb_meta_proto_msgTypes[115]
+	mi := &file_meta_metapb_meta_proto_msgTypes[116]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9837,7 +9898,7 @@ func (x *RevokeNodeRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RevokeNodeRequest.ProtoReflect.Descriptor instead.
 func (*RevokeNodeRequest) Descriptor() ([]byte, []int) {
-	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{115}
+	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{116}
 }
 
 func (x *RevokeNodeRequest) GetId() []byte {
@@ -9865,7 +9926,7 @@ type RevokeNodeReply struct {
 
 func (x *RevokeNodeReply) Reset() {
 	*x = RevokeNodeReply{}
-	mi := &file_meta_metapb_meta_proto_msgTypes[116]
+	mi := &file_meta_metapb_meta_proto_msgTypes[117]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9877,7 +9938,7 @@ func (x *RevokeNodeReply) String() string {
 func (*RevokeNodeReply) ProtoMessage() {}
 
 func (x *RevokeNodeReply) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_metapb_meta_proto_msgTypes[116]
+	mi := &file_meta_metapb_meta_proto_msgTypes[117]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9890,7 +9951,7 @@ func (x *RevokeNodeReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RevokeNodeReply.ProtoReflect.Descriptor instead.
 func (*RevokeNodeReply) Descriptor() ([]byte, []int) {
-	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{116}
+	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{117}
 }
 
 func (x *RevokeNodeReply) GetServers() []*Removal {
@@ -9928,7 +9989,7 @@ type CreateTokenRequest struct {
 
 func (x *CreateTokenRequest) Reset() {
 	*x = CreateTokenRequest{}
-	mi := &file_meta_metapb_meta_proto_msgTypes[117]
+	mi := &file_meta_metapb_meta_proto_msgTypes[118]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9940,7 +10001,7 @@ func (x *CreateTokenRequest) String() string {
 func (*CreateTokenRequest) ProtoMessage() {}
 
 func (x *CreateTokenRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_metapb_meta_proto_msgTypes[117]
+	mi := &file_meta_metapb_meta_proto_msgTypes[118]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9953,7 +10014,7 @@ func (x *CreateTokenRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CreateTokenRequest.ProtoReflect.Descriptor instead.
 func (*CreateTokenRequest) Descriptor() ([]byte, []int) {
-	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{117}
+	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{118}
 }
 
 func (x *CreateTokenRequest) GetId() []byte {
@@ -10006,7 +10067,7 @@ type CreateTokenReply struct {
 
 func (x *CreateTokenReply) Reset() {
 	*x = CreateTokenReply{}
-	mi := &file_meta_metapb_meta_proto_msgTypes[118]
+	mi := &file_meta_metapb_meta_proto_msgTypes[119]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10018,7 +10079,7 @@ func (x *CreateTokenReply) String() string {
 func (*CreateTokenReply) ProtoMessage() {}
 
 func (x *CreateTokenReply) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_metapb_meta_proto_msgTypes[118]
+	mi := &file_meta_metapb_meta_proto_msgTypes[119]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10031,7 +10092,7 @@ func (x *CreateTokenReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CreateTokenReply.ProtoReflect.Descriptor instead.
 func (*CreateTokenReply) Descriptor() ([]byte, []int) {
-	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{118}
+	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{119}
 }
 
 type ListTokensRequest struct {
@@ -10042,7 +10103,7 @@ type ListTokensRequest struct {
 
 func (x *ListTokensRequest) Reset() {
 	*x = ListTokensRequest{}
-	mi := &file_meta_metapb_meta_proto_msgTypes[119]
+	mi := &file_meta_metapb_meta_proto_msgTypes[120]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10054,7 +10115,7 @@ func (x *ListTokensRequest) String() string {
 func (*ListTokensRequest) ProtoMessage() {}
 
 func (x *ListTokensRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_metapb_meta_proto_msgTypes[119]
+	mi := &file_meta_metapb_meta_proto_msgTypes[120]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10067,7 +10128,7 @@ func (x *ListTokensRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListTokensRequest.ProtoReflect.Descriptor instead.
 func (*ListTokensRequest) Descriptor() ([]byte, []int) {
-	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{119}
+	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{120}
 }
 
 type ListTokensReply struct {
@@ -10079,7 +10140,7 @@ type ListTokensReply struct {
 
 func (x *ListTokensReply) Reset() {
 	*x = ListTokensReply{}
-	mi := &file_meta_metapb_meta_proto_msgTypes[120]
+	mi := &file_meta_metapb_meta_proto_msgTypes[121]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10091,7 +10152,7 @@ func (x *ListTokensReply) String() string {
 func (*ListTokensReply) ProtoMessage() {}
 
 func (x *ListTokensReply) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_metapb_meta_proto_msgTypes[120]
+	mi := &file_meta_metapb_meta_proto_msgTypes[121]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10104,7 +10165,7 @@ func (x *ListTokensReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListTokensReply.ProtoReflect.Descriptor instead.
 func (*ListTokensReply) Descriptor() ([]byte, []int) {
-	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{120}
+	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{121}
 }
 
 func (x *ListTokensReply) GetTokens() []*JoinToken {
@@ -10131,7 +10192,7 @@ type JoinToken struct {
 
 func (x *JoinToken) Reset() {
 	*x = JoinToken{}
-	mi := &file_meta_metapb_meta_proto_msgTypes[121]
+	mi := &file_meta_metapb_meta_proto_msgTypes[122]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10143,7 +10204,7 @@ func (x *JoinToken) String() string {
 func (*JoinToken) ProtoMessage() {}
 
 func (x *JoinToken) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_metapb_meta_proto_msgTypes[121]
+	mi := &file_meta_metapb_meta_proto_msgTypes[122]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10156,7 +10217,7 @@ func (x *JoinToken) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use JoinToken.ProtoReflect.Descriptor instead.
 func (*JoinToken) Descriptor() ([]byte, []int) {
-	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{121}
+	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{122}
 }
 
 func (x *JoinToken) GetId() []byte {
@@ -10231,7 +10292,7 @@ type RevokeTokenRequest struct {
 
 func (x *RevokeTokenRequest) Reset() {
 	*x = RevokeTokenRequest{}
-	mi := &file_meta_metapb_meta_proto_msgTypes[122]
+	mi := &file_meta_metapb_meta_proto_msgTypes[123]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10243,7 +10304,7 @@ func (x *RevokeTokenRequest) String() string {
 func (*RevokeTokenRequest) ProtoMessage() {}
 
 func (x *RevokeTokenRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_metapb_meta_proto_msgTypes[122]
+	mi := &file_meta_metapb_meta_proto_msgTypes[123]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10256,7 +10317,7 @@ func (x *RevokeTokenRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RevokeTokenRequest.ProtoReflect.Descriptor instead.
 func (*RevokeTokenRequest) Descriptor() ([]byte, []int) {
-	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{122}
+	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{123}
 }
 
 func (x *RevokeTokenRequest) GetId() []byte {
@@ -10274,7 +10335,7 @@ type RevokeTokenReply struct {
 
 func (x *RevokeTokenReply) Reset() {
 	*x = RevokeTokenReply{}
-	mi := &file_meta_metapb_meta_proto_msgTypes[123]
+	mi := &file_meta_metapb_meta_proto_msgTypes[124]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10286,7 +10347,7 @@ func (x *RevokeTokenReply) String() string {
 func (*RevokeTokenReply) ProtoMessage() {}
 
 func (x *RevokeTokenReply) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_metapb_meta_proto_msgTypes[123]
+	mi := &file_meta_metapb_meta_proto_msgTypes[124]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10299,7 +10360,7 @@ func (x *RevokeTokenReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RevokeTokenReply.ProtoReflect.Descriptor instead.
 func (*RevokeTokenReply) Descriptor() ([]byte, []int) {
-	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{123}
+	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{124}
 }
 
 type SetProtectionRequest struct {
@@ -10313,7 +10374,7 @@ type SetProtectionRequest struct {
 
 func (x *SetProtectionRequest) Reset() {
 	*x = SetProtectionRequest{}
-	mi := &file_meta_metapb_meta_proto_msgTypes[124]
+	mi := &file_meta_metapb_meta_proto_msgTypes[125]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10325,7 +10386,7 @@ func (x *SetProtectionRequest) String() string {
 func (*SetProtectionRequest) ProtoMessage() {}
 
 func (x *SetProtectionRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_metapb_meta_proto_msgTypes[124]
+	mi := &file_meta_metapb_meta_proto_msgTypes[125]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10338,7 +10399,7 @@ func (x *SetProtectionRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetProtectionRequest.ProtoReflect.Descriptor instead.
 func (*SetProtectionRequest) Descriptor() ([]byte, []int) {
-	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{124}
+	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{125}
 }
 
 func (x *SetProtectionRequest) GetMode() uint32 {
@@ -10370,7 +10431,7 @@ type SetProtectionReply struct {
 
 func (x *SetProtectionReply) Reset() {
 	*x = SetProtectionReply{}
-	mi := &file_meta_metapb_meta_proto_msgTypes[125]
+	mi := &file_meta_metapb_meta_proto_msgTypes[126]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10382,7 +10443,7 @@ func (x *SetProtectionReply) String() string {
 func (*SetProtectionReply) ProtoMessage() {}
 
 func (x *SetProtectionReply) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_metapb_meta_proto_msgTypes[125]
+	mi := &file_meta_metapb_meta_proto_msgTypes[126]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10395,7 +10456,7 @@ func (x *SetProtectionReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetProtectionReply.ProtoReflect.Descriptor instead.
 func (*SetProtectionReply) Descriptor() ([]byte, []int) {
-	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{125}
+	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{126}
 }
 
 type RotateAuthorityRequest struct {
@@ -10406,7 +10467,7 @@ type RotateAuthorityRequest struct {
 
 func (x *RotateAuthorityRequest) Reset() {
 	*x = RotateAuthorityRequest{}
-	mi := &file_meta_metapb_meta_proto_msgTypes[126]
+	mi := &file_meta_metapb_meta_proto_msgTypes[127]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10418,7 +10479,7 @@ func (x *RotateAuthorityRequest) String() string {
 func (*RotateAuthorityRequest) ProtoMessage() {}
 
 func (x *RotateAuthorityRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_metapb_meta_proto_msgTypes[126]
+	mi := &file_meta_metapb_meta_proto_msgTypes[127]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10431,7 +10492,7 @@ func (x *RotateAuthorityRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RotateAuthorityRequest.ProtoReflect.Descriptor instead.
 func (*RotateAuthorityRequest) Descriptor() ([]byte, []int) {
-	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{126}
+	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{127}
 }
 
 type RotateAuthorityReply struct {
@@ -10442,7 +10503,7 @@ type RotateAuthorityReply struct {
 
 func (x *RotateAuthorityReply) Reset() {
 	*x = RotateAuthorityReply{}
-	mi := &file_meta_metapb_meta_proto_msgTypes[127]
+	mi := &file_meta_metapb_meta_proto_msgTypes[128]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10454,7 +10515,7 @@ func (x *RotateAuthorityReply) String() string {
 func (*RotateAuthorityReply) ProtoMessage() {}
 
 func (x *RotateAuthorityReply) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_metapb_meta_proto_msgTypes[127]
+	mi := &file_meta_metapb_meta_proto_msgTypes[128]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10467,7 +10528,7 @@ func (x *RotateAuthorityReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RotateAuthorityReply.ProtoReflect.Descriptor instead.
 func (*RotateAuthorityReply) Descriptor() ([]byte, []int) {
-	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{127}
+	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{128}
 }
 
 type RemoveMdsRequest struct {
@@ -10480,7 +10541,7 @@ type RemoveMdsRequest struct {
 
 func (x *RemoveMdsRequest) Reset() {
 	*x = RemoveMdsRequest{}
-	mi := &file_meta_metapb_meta_proto_msgTypes[128]
+	mi := &file_meta_metapb_meta_proto_msgTypes[129]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10492,7 +10553,7 @@ func (x *RemoveMdsRequest) String() string {
 func (*RemoveMdsRequest) ProtoMessage() {}
 
 func (x *RemoveMdsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_metapb_meta_proto_msgTypes[128]
+	mi := &file_meta_metapb_meta_proto_msgTypes[129]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10505,7 +10566,7 @@ func (x *RemoveMdsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RemoveMdsRequest.ProtoReflect.Descriptor instead.
 func (*RemoveMdsRequest) Descriptor() ([]byte, []int) {
-	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{128}
+	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{129}
 }
 
 func (x *RemoveMdsRequest) GetId() uint64 {
@@ -10530,7 +10591,7 @@ type RemoveMdsReply struct {
 
 func (x *RemoveMdsReply) Reset() {
 	*x = RemoveMdsReply{}
-	mi := &file_meta_metapb_meta_proto_msgTypes[129]
+	mi := &file_meta_metapb_meta_proto_msgTypes[130]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10542,7 +10603,7 @@ func (x *RemoveMdsReply) String() string {
 func (*RemoveMdsReply) ProtoMessage() {}
 
 func (x *RemoveMdsReply) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_metapb_meta_proto_msgTypes[129]
+	mi := &file_meta_metapb_meta_proto_msgTypes[130]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10555,7 +10616,7 @@ func (x *RemoveMdsReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RemoveMdsReply.ProtoReflect.Descriptor instead.
 func (*RemoveMdsReply) Descriptor() ([]byte, []int) {
-	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{129}
+	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{130}
 }
 
 // Export of a volume, or of its snapshot (by name or UUID), over NBD. hosts: the hosts whose front ends serve it, by identity or name; clients: "cert:NAME", an address or a
@@ -10578,7 +10639,7 @@ type Export struct {
 
 func (x *Export) Reset() {
 	*x = Export{}
-	mi := &file_meta_metapb_meta_proto_msgTypes[130]
+	mi := &file_meta_metapb_meta_proto_msgTypes[131]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10590,7 +10651,7 @@ func (x *Export) String() string {
 func (*Export) ProtoMessage() {}
 
 func (x *Export) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_metapb_meta_proto_msgTypes[130]
+	mi := &file_meta_metapb_meta_proto_msgTypes[131]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10603,7 +10664,7 @@ func (x *Export) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Export.ProtoReflect.Descriptor instead.
 func (*Export) Descriptor() ([]byte, []int) {
-	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{130}
+	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{131}
 }
 
 func (x *Export) GetName() string {
@@ -10685,7 +10746,7 @@ type SetExportRequest struct {
 
 func (x *SetExportRequest) Reset() {
 	*x = SetExportRequest{}
-	mi := &file_meta_metapb_meta_proto_msgTypes[131]
+	mi := &file_meta_metapb_meta_proto_msgTypes[132]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10697,7 +10758,7 @@ func (x *SetExportRequest) String() string {
 func (*SetExportRequest) ProtoMessage() {}
 
 func (x *SetExportRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_metapb_meta_proto_msgTypes[131]
+	mi := &file_meta_metapb_meta_proto_msgTypes[132]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10710,7 +10771,7 @@ func (x *SetExportRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetExportRequest.ProtoReflect.Descriptor instead.
 func (*SetExportRequest) Descriptor() ([]byte, []int) {
-	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{131}
+	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{132}
 }
 
 func (x *SetExportRequest) GetExport() *Export {
@@ -10729,7 +10790,7 @@ type DeleteExportRequest struct {
 
 func (x *DeleteExportRequest) Reset() {
 	*x = DeleteExportRequest{}
-	mi := &file_meta_metapb_meta_proto_msgTypes[132]
+	mi := &file_meta_metapb_meta_proto_msgTypes[133]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10741,7 +10802,7 @@ func (x *DeleteExportRequest) String() string {
 func (*DeleteExportRequest) ProtoMessage() {}
 
 func (x *DeleteExportRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_metapb_meta_proto_msgTypes[132]
+	mi := &file_meta_metapb_meta_proto_msgTypes[133]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10754,7 +10815,7 @@ func (x *DeleteExportRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteExportRequest.ProtoReflect.Descriptor instead.
 func (*DeleteExportRequest) Descriptor() ([]byte, []int) {
-	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{132}
+	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{133}
 }
 
 func (x *DeleteExportRequest) GetName() string {
@@ -10772,7 +10833,7 @@ type DeleteExportReply struct {
 
 func (x *DeleteExportReply) Reset() {
 	*x = DeleteExportReply{}
-	mi := &file_meta_metapb_meta_proto_msgTypes[133]
+	mi := &file_meta_metapb_meta_proto_msgTypes[134]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10784,7 +10845,7 @@ func (x *DeleteExportReply) String() string {
 func (*DeleteExportReply) ProtoMessage() {}
 
 func (x *DeleteExportReply) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_metapb_meta_proto_msgTypes[133]
+	mi := &file_meta_metapb_meta_proto_msgTypes[134]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10797,7 +10858,7 @@ func (x *DeleteExportReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteExportReply.ProtoReflect.Descriptor instead.
 func (*DeleteExportReply) Descriptor() ([]byte, []int) {
-	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{133}
+	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{134}
 }
 
 // NbdBinding is a claim (internal/claim): export is its name, and volume its data. find: only return the stored claim.
@@ -10816,7 +10877,7 @@ type NbdBinding struct {
 
 func (x *NbdBinding) Reset() {
 	*x = NbdBinding{}
-	mi := &file_meta_metapb_meta_proto_msgTypes[134]
+	mi := &file_meta_metapb_meta_proto_msgTypes[135]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10828,7 +10889,7 @@ func (x *NbdBinding) String() string {
 func (*NbdBinding) ProtoMessage() {}
 
 func (x *NbdBinding) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_metapb_meta_proto_msgTypes[134]
+	mi := &file_meta_metapb_meta_proto_msgTypes[135]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10841,7 +10902,7 @@ func (x *NbdBinding) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NbdBinding.ProtoReflect.Descriptor instead.
 func (*NbdBinding) Descriptor() ([]byte, []int) {
-	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{134}
+	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{135}
 }
 
 func (x *NbdBinding) GetExport() string {
@@ -10898,7 +10959,7 @@ type BindNbdClientReply struct {
 
 func (x *BindNbdClientReply) Reset() {
 	*x = BindNbdClientReply{}
-	mi := &file_meta_metapb_meta_proto_msgTypes[135]
+	mi := &file_meta_metapb_meta_proto_msgTypes[136]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10910,7 +10971,7 @@ func (x *BindNbdClientReply) String() string {
 func (*BindNbdClientReply) ProtoMessage() {}
 
 func (x *BindNbdClientReply) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_metapb_meta_proto_msgTypes[135]
+	mi := &file_meta_metapb_meta_proto_msgTypes[136]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10923,7 +10984,7 @@ func (x *BindNbdClientReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BindNbdClientReply.ProtoReflect.Descriptor instead.
 func (*BindNbdClientReply) Descriptor() ([]byte, []int) {
-	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{135}
+	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{136}
 }
 
 func (x *BindNbdClientReply) GetRecorded() string {
@@ -10957,7 +11018,7 @@ type ListClaimsRequest struct {
 
 func (x *ListClaimsRequest) Reset() {
 	*x = ListClaimsRequest{}
-	mi := &file_meta_metapb_meta_proto_msgTypes[136]
+	mi := &file_meta_metapb_meta_proto_msgTypes[137]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10969,7 +11030,7 @@ func (x *ListClaimsRequest) String() string {
 func (*ListClaimsRequest) ProtoMessage() {}
 
 func (x *ListClaimsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_metapb_meta_proto_msgTypes[136]
+	mi := &file_meta_metapb_meta_proto_msgTypes[137]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10982,7 +11043,7 @@ func (x *ListClaimsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListClaimsRequest.ProtoReflect.Descriptor instead.
 func (*ListClaimsRequest) Descriptor() ([]byte, []int) {
-	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{136}
+	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{137}
 }
 
 func (x *ListClaimsRequest) GetPath() string {
@@ -11014,7 +11075,7 @@ type Claim struct {
 
 func (x *Claim) Reset() {
 	*x = Claim{}
-	mi := &file_meta_metapb_meta_proto_msgTypes[137]
+	mi := &file_meta_metapb_meta_proto_msgTypes[138]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11026,7 +11087,7 @@ func (x *Claim) String() string {
 func (*Claim) ProtoMessage() {}
 
 func (x *Claim) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_metapb_meta_proto_msgTypes[137]
+	mi := &file_meta_metapb_meta_proto_msgTypes[138]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11039,7 +11100,7 @@ func (x *Claim) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Claim.ProtoReflect.Descriptor instead.
 func (*Claim) Descriptor() ([]byte, []int) {
-	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{137}
+	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{138}
 }
 
 func (x *Claim) GetName() string {
@@ -11093,7 +11154,7 @@ type Claims struct {
 
 func (x *Claims) Reset() {
 	*x = Claims{}
-	mi := &file_meta_metapb_meta_proto_msgTypes[138]
+	mi := &file_meta_metapb_meta_proto_msgTypes[139]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11105,7 +11166,7 @@ func (x *Claims) String() string {
 func (*Claims) ProtoMessage() {}
 
 func (x *Claims) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_metapb_meta_proto_msgTypes[138]
+	mi := &file_meta_metapb_meta_proto_msgTypes[139]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11118,7 +11179,7 @@ func (x *Claims) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Claims.ProtoReflect.Descriptor instead.
 func (*Claims) Descriptor() ([]byte, []int) {
-	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{138}
+	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{139}
 }
 
 func (x *Claims) GetClaims() []*Claim {
@@ -11136,7 +11197,7 @@ type UnbindNbdClientReply struct {
 
 func (x *UnbindNbdClientReply) Reset() {
 	*x = UnbindNbdClientReply{}
-	mi := &file_meta_metapb_meta_proto_msgTypes[139]
+	mi := &file_meta_metapb_meta_proto_msgTypes[140]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11148,7 +11209,7 @@ func (x *UnbindNbdClientReply) String() string {
 func (*UnbindNbdClientReply) ProtoMessage() {}
 
 func (x *UnbindNbdClientReply) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_metapb_meta_proto_msgTypes[139]
+	mi := &file_meta_metapb_meta_proto_msgTypes[140]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11161,7 +11222,7 @@ func (x *UnbindNbdClientReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UnbindNbdClientReply.ProtoReflect.Descriptor instead.
 func (*UnbindNbdClientReply) Descriptor() ([]byte, []int) {
-	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{139}
+	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{140}
 }
 
 // knows_masks: without it or masked_disks, each masked ploop disk has an export in the reply.
@@ -11175,7 +11236,7 @@ type ListExportsRequest struct {
 
 func (x *ListExportsRequest) Reset() {
 	*x = ListExportsRequest{}
-	mi := &file_meta_metapb_meta_proto_msgTypes[140]
+	mi := &file_meta_metapb_meta_proto_msgTypes[141]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11187,7 +11248,7 @@ func (x *ListExportsRequest) String() string {
 func (*ListExportsRequest) ProtoMessage() {}
 
 func (x *ListExportsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_metapb_meta_proto_msgTypes[140]
+	mi := &file_meta_metapb_meta_proto_msgTypes[141]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11200,7 +11261,7 @@ func (x *ListExportsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListExportsRequest.ProtoReflect.Descriptor instead.
 func (*ListExportsRequest) Descriptor() ([]byte, []int) {
-	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{140}
+	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{141}
 }
 
 func (x *ListExportsRequest) GetMaskedDisks() bool {
@@ -11227,7 +11288,7 @@ type ListExportsReply struct {
 
 func (x *ListExportsReply) Reset() {
 	*x = ListExportsReply{}
-	mi := &file_meta_metapb_meta_proto_msgTypes[141]
+	mi := &file_meta_metapb_meta_proto_msgTypes[142]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11239,7 +11300,7 @@ func (x *ListExportsReply) String() string {
 func (*ListExportsReply) ProtoMessage() {}
 
 func (x *ListExportsReply) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_metapb_meta_proto_msgTypes[141]
+	mi := &file_meta_metapb_meta_proto_msgTypes[142]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11252,7 +11313,7 @@ func (x *ListExportsReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListExportsReply.ProtoReflect.Descriptor instead.
 func (*ListExportsReply) Descriptor() ([]byte, []int) {
-	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{141}
+	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{142}
 }
 
 func (x *ListExportsReply) GetExports() []*Export {
@@ -11278,7 +11339,7 @@ type SetConfigRequest struct {
 
 func (x *SetConfigRequest) Reset() {
 	*x = SetConfigRequest{}
-	mi := &file_meta_metapb_meta_proto_msgTypes[142]
+	mi := &file_meta_metapb_meta_proto_msgTypes[143]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11290,7 +11351,7 @@ func (x *SetConfigRequest) String() string {
 func (*SetConfigRequest) ProtoMessage() {}
 
 func (x *SetConfigRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_metapb_meta_proto_msgTypes[142]
+	mi := &file_meta_metapb_meta_proto_msgTypes[143]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11303,7 +11364,7 @@ func (x *SetConfigRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetConfigRequest.ProtoReflect.Descriptor instead.
 func (*SetConfigRequest) Descriptor() ([]byte, []int) {
-	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{142}
+	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{143}
 }
 
 func (x *SetConfigRequest) GetSet() map[string]string {
@@ -11323,7 +11384,7 @@ type SetConfigReply struct {
 
 func (x *SetConfigReply) Reset() {
 	*x = SetConfigReply{}
-	mi := &file_meta_metapb_meta_proto_msgTypes[143]
+	mi := &file_meta_metapb_meta_proto_msgTypes[144]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11335,7 +11396,7 @@ func (x *SetConfigReply) String() string {
 func (*SetConfigReply) ProtoMessage() {}
 
 func (x *SetConfigReply) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_metapb_meta_proto_msgTypes[143]
+	mi := &file_meta_metapb_meta_proto_msgTypes[144]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11348,7 +11409,7 @@ func (x *SetConfigReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetConfigReply.ProtoReflect.Descriptor instead.
 func (*SetConfigReply) Descriptor() ([]byte, []int) {
-	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{143}
+	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{144}
 }
 
 func (x *SetConfigReply) GetConfig() map[string]string {
@@ -11377,7 +11438,7 @@ type CreateServerRequest struct {
 
 func (x *CreateServerRequest) Reset() {
 	*x = CreateServerRequest{}
-	mi := &file_meta_metapb_meta_proto_msgTypes[144]
+	mi := &file_meta_metapb_meta_proto_msgTypes[145]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11389,7 +11450,7 @@ func (x *CreateServerRequest) String() string {
 func (*CreateServerRequest) ProtoMessage() {}
 
 func (x *CreateServerRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_metapb_meta_proto_msgTypes[144]
+	mi := &file_meta_metapb_meta_proto_msgTypes[145]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11402,7 +11463,7 @@ func (x *CreateServerRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CreateServerRequest.ProtoReflect.Descriptor instead.
 func (*CreateServerRequest) Descriptor() ([]byte, []int) {
-	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{144}
+	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{145}
 }
 
 func (x *CreateServerRequest) GetAddress() string {
@@ -11445,7 +11506,7 @@ type CreateServerReply struct {
 
 func (x *CreateServerReply) Reset() {
 	*x = CreateServerReply{}
-	mi := &file_meta_metapb_meta_proto_msgTypes[145]
+	mi := &file_meta_metapb_meta_proto_msgTypes[146]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11457,7 +11518,7 @@ func (x *CreateServerReply) String() string {
 func (*CreateServerReply) ProtoMessage() {}
 
 func (x *CreateServerReply) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_metapb_meta_proto_msgTypes[145]
+	mi := &file_meta_metapb_meta_proto_msgTypes[146]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11470,7 +11531,7 @@ func (x *CreateServerReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CreateServerReply.ProtoReflect.Descriptor instead.
 func (*CreateServerReply) Descriptor() ([]byte, []int) {
-	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{145}
+	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{146}
 }
 
 func (x *CreateServerReply) GetId() uint32 {
@@ -11513,7 +11574,7 @@ type RemoveServersRequest struct {
 
 func (x *RemoveServersRequest) Reset() {
 	*x = RemoveServersRequest{}
-	mi := &file_meta_metapb_meta_proto_msgTypes[146]
+	mi := &file_meta_metapb_meta_proto_msgTypes[147]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11525,7 +11586,7 @@ func (x *RemoveServersRequest) String() string {
 func (*RemoveServersRequest) ProtoMessage() {}
 
 func (x *RemoveServersRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_metapb_meta_proto_msgTypes[146]
+	mi := &file_meta_metapb_meta_proto_msgTypes[147]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11538,7 +11599,7 @@ func (x *RemoveServersRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RemoveServersRequest.ProtoReflect.Descriptor instead.
 func (*RemoveServersRequest) Descriptor() ([]byte, []int) {
-	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{146}
+	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{147}
 }
 
 func (x *RemoveServersRequest) GetIds() []uint32 {
@@ -11565,7 +11626,7 @@ type RemoveServersReply struct {
 
 func (x *RemoveServersReply) Reset() {
 	*x = RemoveServersReply{}
-	mi := &file_meta_metapb_meta_proto_msgTypes[147]
+	mi := &file_meta_metapb_meta_proto_msgTypes[148]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11577,7 +11638,7 @@ func (x *RemoveServersReply) String() string {
 func (*RemoveServersReply) ProtoMessage() {}
 
 func (x *RemoveServersReply) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_metapb_meta_proto_msgTypes[147]
+	mi := &file_meta_metapb_meta_proto_msgTypes[148]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11590,7 +11651,7 @@ func (x *RemoveServersReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RemoveServersReply.ProtoReflect.Descriptor instead.
 func (*RemoveServersReply) Descriptor() ([]byte, []int) {
-	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{147}
+	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{148}
 }
 
 func (x *RemoveServersReply) GetServers() []*Removal {
@@ -11620,7 +11681,7 @@ type Removal struct {
 
 func (x *Removal) Reset() {
 	*x = Removal{}
-	mi := &file_meta_metapb_meta_proto_msgTypes[148]
+	mi := &file_meta_metapb_meta_proto_msgTypes[149]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11632,7 +11693,7 @@ func (x *Removal) String() string {
 func (*Removal) ProtoMessage() {}
 
 func (x *Removal) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_metapb_meta_proto_msgTypes[148]
+	mi := &file_meta_metapb_meta_proto_msgTypes[149]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11645,7 +11706,7 @@ func (x *Removal) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Removal.ProtoReflect.Descriptor instead.
 func (*Removal) Descriptor() ([]byte, []int) {
-	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{148}
+	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{149}
 }
 
 func (x *Removal) GetId() uint32 {
@@ -11695,7 +11756,7 @@ type StartingRequest struct {
 
 func (x *StartingRequest) Reset() {
 	*x = StartingRequest{}
-	mi := &file_meta_metapb_meta_proto_msgTypes[149]
+	mi := &file_meta_metapb_meta_proto_msgTypes[150]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11707,7 +11768,7 @@ func (x *StartingRequest) String() string {
 func (*StartingRequest) ProtoMessage() {}
 
 func (x *StartingRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_metapb_meta_proto_msgTypes[149]
+	mi := &file_meta_metapb_meta_proto_msgTypes[150]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11720,7 +11781,7 @@ func (x *StartingRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StartingRequest.ProtoReflect.Descriptor instead.
 func (*StartingRequest) Descriptor() ([]byte, []int) {
-	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{149}
+	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{150}
 }
 
 func (x *StartingRequest) GetId() uint32 {
@@ -11759,7 +11820,7 @@ type StartingReply struct {
 
 func (x *StartingReply) Reset() {
 	*x = StartingReply{}
-	mi := &file_meta_metapb_meta_proto_msgTypes[150]
+	mi := &file_meta_metapb_meta_proto_msgTypes[151]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11771,7 +11832,7 @@ func (x *StartingReply) String() string {
 func (*StartingReply) ProtoMessage() {}
 
 func (x *StartingReply) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_metapb_meta_proto_msgTypes[150]
+	mi := &file_meta_metapb_meta_proto_msgTypes[151]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11784,7 +11845,7 @@ func (x *StartingReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StartingReply.ProtoReflect.Descriptor instead.
 func (*StartingReply) Descriptor() ([]byte, []int) {
-	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{150}
+	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{151}
 }
 
 // DiskFault is why a chunk server stays detached.
@@ -11798,7 +11859,7 @@ type DiskFault struct {
 
 func (x *DiskFault) Reset() {
 	*x = DiskFault{}
-	mi := &file_meta_metapb_meta_proto_msgTypes[151]
+	mi := &file_meta_metapb_meta_proto_msgTypes[152]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11810,7 +11871,7 @@ func (x *DiskFault) String() string {
 func (*DiskFault) ProtoMessage() {}
 
 func (x *DiskFault) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_metapb_meta_proto_msgTypes[151]
+	mi := &file_meta_metapb_meta_proto_msgTypes[152]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11823,7 +11884,7 @@ func (x *DiskFault) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DiskFault.ProtoReflect.Descriptor instead.
 func (*DiskFault) Descriptor() ([]byte, []int) {
-	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{151}
+	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{152}
 }
 
 func (x *DiskFault) GetReason() string {
@@ -11859,7 +11920,7 @@ type FromServer struct {
 
 func (x *FromServer) Reset() {
 	*x = FromServer{}
-	mi := &file_meta_metapb_meta_proto_msgTypes[152]
+	mi := &file_meta_metapb_meta_proto_msgTypes[153]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11871,7 +11932,7 @@ func (x *FromServer) String() string {
 func (*FromServer) ProtoMessage() {}
 
 func (x *FromServer) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_metapb_meta_proto_msgTypes[152]
+	mi := &file_meta_metapb_meta_proto_msgTypes[153]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11884,7 +11945,7 @@ func (x *FromServer) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FromServer.ProtoReflect.Descriptor instead.
 func (*FromServer) Descriptor() ([]byte, []int) {
-	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{152}
+	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{153}
 }
 
 func (x *FromServer) GetMessage() isFromServer_Message {
@@ -12028,7 +12089,7 @@ type Question struct {
 
 func (x *Question) Reset() {
 	*x = Question{}
-	mi := &file_meta_metapb_meta_proto_msgTypes[153]
+	mi := &file_meta_metapb_meta_proto_msgTypes[154]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12040,7 +12101,7 @@ func (x *Question) String() string {
 func (*Question) ProtoMessage() {}
 
 func (x *Question) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_metapb_meta_proto_msgTypes[153]
+	mi := &file_meta_metapb_meta_proto_msgTypes[154]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12053,7 +12114,7 @@ func (x *Question) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Question.ProtoReflect.Descriptor instead.
 func (*Question) Descriptor() ([]byte, []int) {
-	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{153}
+	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{154}
 }
 
 func (x *Question) GetNumber() uint64 {
@@ -12085,7 +12146,7 @@ type Register struct {
 
 func (x *Register) Reset() {
 	*x = Register{}
-	mi := &file_meta_metapb_meta_proto_msgTypes[154]
+	mi := &file_meta_metapb_meta_proto_msgTypes[155]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12097,7 +12158,7 @@ func (x *Register) String() string {
 func (*Register) ProtoMessage() {}
 
 func (x *Register) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_metapb_meta_proto_msgTypes[154]
+	mi := &file_meta_metapb_meta_proto_msgTypes[155]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12110,7 +12171,7 @@ func (x *Register) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Register.ProtoReflect.Descriptor instead.
 func (*Register) Descriptor() ([]byte, []int) {
-	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{154}
+	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{155}
 }
 
 func (x *Register) GetId() uint32 {
@@ -12231,7 +12292,7 @@ type Generation struct {
 
 func (x *Generation) Reset() {
 	*x = Generation{}
-	mi := &file_meta_metapb_meta_proto_msgTypes[155]
+	mi := &file_meta_metapb_meta_proto_msgTypes[156]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12243,7 +12304,7 @@ func (x *Generation) String() string {
 func (*Generation) ProtoMessage() {}
 
 func (x *Generation) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_metapb_meta_proto_msgTypes[155]
+	mi := &file_meta_metapb_meta_proto_msgTypes[156]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12256,7 +12317,7 @@ func (x *Generation) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Generation.ProtoReflect.Descriptor instead.
 func (*Generation) Descriptor() ([]byte, []int) {
-	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{155}
+	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{156}
 }
 
 func (x *Generation) GetToken() uint64 {
@@ -12347,7 +12408,7 @@ type InventoryPage struct {
 
 func (x *InventoryPage) Reset() {
 	*x = InventoryPage{}
-	mi := &file_meta_metapb_meta_proto_msgTypes[156]
+	mi := &file_meta_metapb_meta_proto_msgTypes[157]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12359,7 +12420,7 @@ func (x *InventoryPage) String() string {
 func (*InventoryPage) ProtoMessage() {}
 
 func (x *InventoryPage) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_metapb_meta_proto_msgTypes[156]
+	mi := &file_meta_metapb_meta_proto_msgTypes[157]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12372,7 +12433,7 @@ func (x *InventoryPage) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use InventoryPage.ProtoReflect.Descriptor instead.
 func (*InventoryPage) Descriptor() ([]byte, []int) {
-	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{156}
+	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{157}
 }
 
 func (x *InventoryPage) GetReplicas() []*Replica {
@@ -12415,7 +12476,7 @@ type Replica struct {
 
 func (x *Replica) Reset() {
 	*x = Replica{}
-	mi := &file_meta_metapb_meta_proto_msgTypes[157]
+	mi := &file_meta_metapb_meta_proto_msgTypes[158]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12427,7 +12488,7 @@ func (x *Replica) String() string {
 func (*Replica) ProtoMessage() {}
 
 func (x *Replica) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_metapb_meta_proto_msgTypes[157]
+	mi := &file_meta_metapb_meta_proto_msgTypes[158]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12440,7 +12501,7 @@ func (x *Replica) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Replica.ProtoReflect.Descriptor instead.
 func (*Replica) Descriptor() ([]byte, []int) {
-	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{157}
+	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{158}
 }
 
 func (x *Replica) GetFile() uint64 {
@@ -12550,7 +12611,7 @@ type Heartbeat struct {
 
 func (x *Heartbeat) Reset() {
 	*x = Heartbeat{}
-	mi := &file_meta_metapb_meta_proto_msgTypes[158]
+	mi := &file_meta_metapb_meta_proto_msgTypes[159]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12562,7 +12623,7 @@ func (x *Heartbeat) String() string {
 func (*Heartbeat) ProtoMessage() {}
 
 func (x *Heartbeat) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_metapb_meta_proto_msgTypes[158]
+	mi := &file_meta_metapb_meta_proto_msgTypes[159]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12575,7 +12636,7 @@ func (x *Heartbeat) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Heartbeat.ProtoReflect.Descriptor instead.
 func (*Heartbeat) Descriptor() ([]byte, []int) {
-	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{158}
+	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{159}
 }
 
 func (x *Heartbeat) GetSpaceTotal() uint64 {
@@ -12743,7 +12804,7 @@ type Scrubbed struct {
 
 func (x *Scrubbed) Reset() {
 	*x = Scrubbed{}
-	mi := &file_meta_metapb_meta_proto_msgTypes[159]
+	mi := &file_meta_metapb_meta_proto_msgTypes[160]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12755,7 +12816,7 @@ func (x *Scrubbed) String() string {
 func (*Scrubbed) ProtoMessage() {}
 
 func (x *Scrubbed) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_metapb_meta_proto_msgTypes[159]
+	mi := &file_meta_metapb_meta_proto_msgTypes[160]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12768,7 +12829,7 @@ func (x *Scrubbed) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Scrubbed.ProtoReflect.Descriptor instead.
 func (*Scrubbed) Descriptor() ([]byte, []int) {
-	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{159}
+	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{160}
 }
 
 func (x *Scrubbed) GetTotal() *Scrubbing {
@@ -12796,7 +12857,7 @@ type FileDates struct {
 
 func (x *FileDates) Reset() {
 	*x = FileDates{}
-	mi := &file_meta_metapb_meta_proto_msgTypes[160]
+	mi := &file_meta_metapb_meta_proto_msgTypes[161]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12808,7 +12869,7 @@ func (x *FileDates) String() string {
 func (*FileDates) ProtoMessage() {}
 
 func (x *FileDates) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_metapb_meta_proto_msgTypes[160]
+	mi := &file_meta_metapb_meta_proto_msgTypes[161]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12821,7 +12882,7 @@ func (x *FileDates) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FileDates.ProtoReflect.Descriptor instead.
 func (*FileDates) Descriptor() ([]byte, []int) {
-	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{160}
+	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{161}
 }
 
 func (x *FileDates) GetFile() uint64 {
@@ -12859,7 +12920,7 @@ type BadReplicas struct {
 
 func (x *BadReplicas) Reset() {
 	*x = BadReplicas{}
-	mi := &file_meta_metapb_meta_proto_msgTypes[161]
+	mi := &file_meta_metapb_meta_proto_msgTypes[162]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12871,7 +12932,7 @@ func (x *BadReplicas) String() string {
 func (*BadReplicas) ProtoMessage() {}
 
 func (x *BadReplicas) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_metapb_meta_proto_msgTypes[161]
+	mi := &file_meta_metapb_meta_proto_msgTypes[162]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12884,7 +12945,7 @@ func (x *BadReplicas) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BadReplicas.ProtoReflect.Descriptor instead.
 func (*BadReplicas) Descriptor() ([]byte, []int) {
-	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{161}
+	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{162}
 }
 
 func (x *BadReplicas) GetFile() uint64 {
@@ -12942,7 +13003,7 @@ type ToServer struct {
 
 func (x *ToServer) Reset() {
 	*x = ToServer{}
-	mi := &file_meta_metapb_meta_proto_msgTypes[162]
+	mi := &file_meta_metapb_meta_proto_msgTypes[163]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12954,7 +13015,7 @@ func (x *ToServer) String() string {
 func (*ToServer) ProtoMessage() {}
 
 func (x *ToServer) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_metapb_meta_proto_msgTypes[162]
+	mi := &file_meta_metapb_meta_proto_msgTypes[163]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12967,7 +13028,7 @@ func (x *ToServer) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ToServer.ProtoReflect.Descriptor instead.
 func (*ToServer) Descriptor() ([]byte, []int) {
-	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{162}
+	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{163}
 }
 
 func (x *ToServer) GetMessage() isToServer_Message {
@@ -13076,7 +13137,7 @@ type Duplicate struct {
 
 func (x *Duplicate) Reset() {
 	*x = Duplicate{}
-	mi := &file_meta_metapb_meta_proto_msgTypes[163]
+	mi := &file_meta_metapb_meta_proto_msgTypes[164]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -13088,7 +13149,7 @@ func (x *Duplicate) String() string {
 func (*Duplicate) ProtoMessage() {}
 
 func (x *Duplicate) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_metapb_meta_proto_msgTypes[163]
+	mi := &file_meta_metapb_meta_proto_msgTypes[164]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -13101,7 +13162,7 @@ func (x *Duplicate) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Duplicate.ProtoReflect.Descriptor instead.
 func (*Duplicate) Descriptor() ([]byte, []int) {
-	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{163}
+	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{164}
 }
 
 func (x *Duplicate) GetHost() string {
@@ -13159,7 +13220,7 @@ type Position struct {
 
 func (x *Position) Reset() {
 	*x = Position{}
-	mi := &file_meta_metapb_meta_proto_msgTypes[164]
+	mi := &file_meta_metapb_meta_proto_msgTypes[165]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -13171,7 +13232,7 @@ func (x *Position) String() string {
 func (*Position) ProtoMessage() {}
 
 func (x *Position) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_metapb_meta_proto_msgTypes[164]
+	mi := &file_meta_metapb_meta_proto_msgTypes[165]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -13184,7 +13245,7 @@ func (x *Position) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Position.ProtoReflect.Descriptor instead.
 func (*Position) Descriptor() ([]byte, []int) {
-	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{164}
+	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{165}
 }
 
 func (x *Position) GetGeneration() uint64 {
@@ -13233,7 +13294,7 @@ type Admission struct {
 
 func (x *Admission) Reset() {
 	*x = Admission{}
-	mi := &file_meta_metapb_meta_proto_msgTypes[165]
+	mi := &file_meta_metapb_meta_proto_msgTypes[166]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -13245,7 +13306,7 @@ func (x *Admission) String() string {
 func (*Admission) ProtoMessage() {}
 
 func (x *Admission) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_metapb_meta_proto_msgTypes[165]
+	mi := &file_meta_metapb_meta_proto_msgTypes[166]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -13258,7 +13319,7 @@ func (x *Admission) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Admission.ProtoReflect.Descriptor instead.
 func (*Admission) Descriptor() ([]byte, []int) {
-	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{165}
+	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{166}
 }
 
 func (x *Admission) GetMembers() []*ChunkAt {
@@ -13329,7 +13390,7 @@ type ChunkAt struct {
 
 func (x *ChunkAt) Reset() {
 	*x = ChunkAt{}
-	mi := &file_meta_metapb_meta_proto_msgTypes[166]
+	mi := &file_meta_metapb_meta_proto_msgTypes[167]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -13341,7 +13402,7 @@ func (x *ChunkAt) String() string {
 func (*ChunkAt) ProtoMessage() {}
 
 func (x *ChunkAt) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_metapb_meta_proto_msgTypes[166]
+	mi := &file_meta_metapb_meta_proto_msgTypes[167]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -13354,7 +13415,7 @@ func (x *ChunkAt) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ChunkAt.ProtoReflect.Descriptor instead.
 func (*ChunkAt) Descriptor() ([]byte, []int) {
-	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{166}
+	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{167}
 }
 
 func (x *ChunkAt) GetFile() uint64 {
@@ -13413,7 +13474,7 @@ type Command struct {
 
 func (x *Command) Reset() {
 	*x = Command{}
-	mi := &file_meta_metapb_meta_proto_msgTypes[167]
+	mi := &file_meta_metapb_meta_proto_msgTypes[168]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -13425,7 +13486,7 @@ func (x *Command) String() string {
 func (*Command) ProtoMessage() {}
 
 func (x *Command) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_metapb_meta_proto_msgTypes[167]
+	mi := &file_meta_metapb_meta_proto_msgTypes[168]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -13438,7 +13499,7 @@ func (x *Command) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Command.ProtoReflect.Descriptor instead.
 func (*Command) Descriptor() ([]byte, []int) {
-	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{167}
+	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{168}
 }
 
 func (x *Command) GetId() uint64 {
@@ -13708,7 +13769,7 @@ type Prepare struct {
 
 func (x *Prepare) Reset() {
 	*x = Prepare{}
-	mi := &file_meta_metapb_meta_proto_msgTypes[168]
+	mi := &file_meta_metapb_meta_proto_msgTypes[169]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -13720,7 +13781,7 @@ func (x *Prepare) String() string {
 func (*Prepare) ProtoMessage() {}
 
 func (x *Prepare) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_metapb_meta_proto_msgTypes[168]
+	mi := &file_meta_metapb_meta_proto_msgTypes[169]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -13733,7 +13794,7 @@ func (x *Prepare) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Prepare.ProtoReflect.Descriptor instead.
 func (*Prepare) Descriptor() ([]byte, []int) {
-	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{168}
+	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{169}
 }
 
 func (x *Prepare) GetChunks() []*PrepareChunk {
@@ -13761,7 +13822,7 @@ type PrepareChunk struct {
 
 func (x *PrepareChunk) Reset() {
 	*x = PrepareChunk{}
-	mi := &file_meta_metapb_meta_proto_msgTypes[169]
+	mi := &file_meta_metapb_meta_proto_msgTypes[170]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -13773,7 +13834,7 @@ func (x *PrepareChunk) String() string {
 func (*PrepareChunk) ProtoMessage() {}
 
 func (x *PrepareChunk) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_metapb_meta_proto_msgTypes[169]
+	mi := &file_meta_metapb_meta_proto_msgTypes[170]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -13786,7 +13847,7 @@ func (x *PrepareChunk) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PrepareChunk.ProtoReflect.Descriptor instead.
 func (*PrepareChunk) Descriptor() ([]byte, []int) {
-	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{169}
+	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{170}
 }
 
 func (x *PrepareChunk) GetFile() uint64 {
@@ -13868,7 +13929,7 @@ type BumpVersions struct {
 
 func (x *BumpVersions) Reset() {
 	*x = BumpVersions{}
-	mi := &file_meta_metapb_meta_proto_msgTypes[170]
+	mi := &file_meta_metapb_meta_proto_msgTypes[171]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -13880,7 +13941,7 @@ func (x *BumpVersions) String() string {
 func (*BumpVersions) ProtoMessage() {}
 
 func (x *BumpVersions) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_metapb_meta_proto_msgTypes[170]
+	mi := &file_meta_metapb_meta_proto_msgTypes[171]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -13893,7 +13954,7 @@ func (x *BumpVersions) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BumpVersions.ProtoReflect.Descriptor instead.
 func (*BumpVersions) Descriptor() ([]byte, []int) {
-	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{170}
+	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{171}
 }
 
 func (x *BumpVersions) GetChunks() []*ChunkAt {
@@ -13912,7 +13973,7 @@ type Demote struct {
 
 func (x *Demote) Reset() {
 	*x = Demote{}
-	mi := &file_meta_metapb_meta_proto_msgTypes[171]
+	mi := &file_meta_metapb_meta_proto_msgTypes[172]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -13924,7 +13985,7 @@ func (x *Demote) String() string {
 func (*Demote) ProtoMessage() {}
 
 func (x *Demote) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_metapb_meta_proto_msgTypes[171]
+	mi := &file_meta_metapb_meta_proto_msgTypes[172]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -13937,7 +13998,7 @@ func (x *Demote) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Demote.ProtoReflect.Descriptor instead.
 func (*Demote) Descriptor() ([]byte, []int) {
-	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{171}
+	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{172}
 }
 
 func (x *Demote) GetChunks() []*ChunkAt {
@@ -13956,7 +14017,7 @@ type Remove struct {
 
 func (x *Remove) Reset() {
 	*x = Remove{}
-	mi := &file_meta_metapb_meta_proto_msgTypes[172]
+	mi := &file_meta_metapb_meta_proto_msgTypes[173]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -13968,7 +14029,7 @@ func (x *Remove) String() string {
 func (*Remove) ProtoMessage() {}
 
 func (x *Remove) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_metapb_meta_proto_msgTypes[172]
+	mi := &file_meta_metapb_meta_proto_msgTypes[173]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -13981,7 +14042,7 @@ func (x *Remove) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Remove.ProtoReflect.Descriptor instead.
 func (*Remove) Descriptor() ([]byte, []int) {
-	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{172}
+	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{173}
 }
 
 func (x *Remove) GetChunks() []*ChunkAt {
@@ -14011,7 +14072,7 @@ type Pull struct {
 
 func (x *Pull) Reset() {
 	*x = Pull{}
-	mi := &file_meta_metapb_meta_proto_msgTypes[173]
+	mi := &file_meta_metapb_meta_proto_msgTypes[174]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -14023,7 +14084,7 @@ func (x *Pull) String() string {
 func (*Pull) ProtoMessage() {}
 
 func (x *Pull) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_metapb_meta_proto_msgTypes[173]
+	mi := &file_meta_metapb_meta_proto_msgTypes[174]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -14036,7 +14097,7 @@ func (x *Pull) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Pull.ProtoReflect.Descriptor instead.
 func (*Pull) Descriptor() ([]byte, []int) {
-	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{173}
+	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{174}
 }
 
 func (x *Pull) GetChunk() *ChunkAt {
@@ -14118,7 +14179,7 @@ type CancelPull struct {
 
 func (x *CancelPull) Reset() {
 	*x = CancelPull{}
-	mi := &file_meta_metapb_meta_proto_msgTypes[174]
+	mi := &file_meta_metapb_meta_proto_msgTypes[175]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -14130,7 +14191,7 @@ func (x *CancelPull) String() string {
 func (*CancelPull) ProtoMessage() {}
 
 func (x *CancelPull) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_metapb_meta_proto_msgTypes[174]
+	mi := &file_meta_metapb_meta_proto_msgTypes[175]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -14143,7 +14204,7 @@ func (x *CancelPull) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CancelPull.ProtoReflect.Descriptor instead.
 func (*CancelPull) Descriptor() ([]byte, []int) {
-	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{174}
+	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{175}
 }
 
 func (x *CancelPull) GetChunk() *ChunkAt {
@@ -14162,7 +14223,7 @@ type Promote struct {
 
 func (x *Promote) Reset() {
 	*x = Promote{}
-	mi := &file_meta_metapb_meta_proto_msgTypes[175]
+	mi := &file_meta_metapb_meta_proto_msgTypes[176]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -14174,7 +14235,7 @@ func (x *Promote) String() string {
 func (*Promote) ProtoMessage() {}
 
 func (x *Promote) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_metapb_meta_proto_msgTypes[175]
+	mi := &file_meta_metapb_meta_proto_msgTypes[176]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -14187,7 +14248,7 @@ func (x *Promote) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Promote.ProtoReflect.Descriptor instead.
 func (*Promote) Descriptor() ([]byte, []int) {
-	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{175}
+	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{176}
 }
 
 func (x *Promote) GetChunks() []*ChunkAt {
@@ -14223,7 +14284,7 @@ type ClearUnverified struct {
 
 func (x *ClearUnverified) Reset() {
 	*x = ClearUnverified{}
-	mi := &file_meta_metapb_meta_proto_msgTypes[176]
+	mi := &file_meta_metapb_meta_proto_msgTypes[177]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -14235,7 +14296,7 @@ func (x *ClearUnverified) String() string {
 func (*ClearUnverified) ProtoMessage() {}
 
 func (x *ClearUnverified) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_metapb_meta_proto_msgTypes[176]
+	mi := &file_meta_metapb_meta_proto_msgTypes[177]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -14248,7 +14309,7 @@ func (x *ClearUnverified) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ClearUnverified.ProtoReflect.Descriptor instead.
 func (*ClearUnverified) Descriptor() ([]byte, []int) {
-	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{176}
+	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{177}
 }
 
 func (x *ClearUnverified) GetChunk() *ChunkAt {
@@ -14332,7 +14393,7 @@ type AllowFlush struct {
 
 func (x *AllowFlush) Reset() {
 	*x = AllowFlush{}
-	mi := &file_meta_metapb_meta_proto_msgTypes[177]
+	mi := &file_meta_metapb_meta_proto_msgTypes[178]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -14344,7 +14405,7 @@ func (x *AllowFlush) String() string {
 func (*AllowFlush) ProtoMessage() {}
 
 func (x *AllowFlush) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_metapb_meta_proto_msgTypes[177]
+	mi := &file_meta_metapb_meta_proto_msgTypes[178]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -14357,7 +14418,7 @@ func (x *AllowFlush) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AllowFlush.ProtoReflect.Descriptor instead.
 func (*AllowFlush) Descriptor() ([]byte, []int) {
-	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{177}
+	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{178}
 }
 
 func (x *AllowFlush) GetLost() []*ChunkAt {
@@ -14387,7 +14448,7 @@ type Verify struct {
 
 func (x *Verify) Reset() {
 	*x = Verify{}
-	mi := &file_meta_metapb_meta_proto_msgTypes[178]
+	mi := &file_meta_metapb_meta_proto_msgTypes[179]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -14399,7 +14460,7 @@ func (x *Verify) String() string {
 func (*Verify) ProtoMessage() {}
 
 func (x *Verify) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_metapb_meta_proto_msgTypes[178]
+	mi := &file_meta_metapb_meta_proto_msgTypes[179]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -14412,7 +14473,7 @@ func (x *Verify) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Verify.ProtoReflect.Descriptor instead.
 func (*Verify) Descriptor() ([]byte, []int) {
-	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{178}
+	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{179}
 }
 
 func (x *Verify) GetChunks() []*ChunkAt {
@@ -14452,7 +14513,7 @@ type Mend struct {
 
 func (x *Mend) Reset() {
 	*x = Mend{}
-	mi := &file_meta_metapb_meta_proto_msgTypes[179]
+	mi := &file_meta_metapb_meta_proto_msgTypes[180]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -14464,7 +14525,7 @@ func (x *Mend) String() string {
 func (*Mend) ProtoMessage() {}
 
 func (x *Mend) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_metapb_meta_proto_msgTypes[179]
+	mi := &file_meta_metapb_meta_proto_msgTypes[180]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -14477,7 +14538,7 @@ func (x *Mend) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Mend.ProtoReflect.Descriptor instead.
 func (*Mend) Descriptor() ([]byte, []int) {
-	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{179}
+	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{180}
 }
 
 func (x *Mend) GetChunk() *ChunkAt {
@@ -14531,7 +14592,7 @@ type Merge struct {
 
 func (x *Merge) Reset() {
 	*x = Merge{}
-	mi := &file_meta_metapb_meta_proto_msgTypes[180]
+	mi := &file_meta_metapb_meta_proto_msgTypes[181]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -14543,7 +14604,7 @@ func (x *Merge) String() string {
 func (*Merge) ProtoMessage() {}
 
 func (x *Merge) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_metapb_meta_proto_msgTypes[180]
+	mi := &file_meta_metapb_meta_proto_msgTypes[181]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -14556,7 +14617,7 @@ func (x *Merge) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Merge.ProtoReflect.Descriptor instead.
 func (*Merge) Descriptor() ([]byte, []int) {
-	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{180}
+	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{181}
 }
 
 func (x *Merge) GetFile() uint64 {
@@ -14612,7 +14673,7 @@ type Result struct {
 
 func (x *Result) Reset() {
 	*x = Result{}
-	mi := &file_meta_metapb_meta_proto_msgTypes[181]
+	mi := &file_meta_metapb_meta_proto_msgTypes[182]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -14624,7 +14685,7 @@ func (x *Result) String() string {
 func (*Result) ProtoMessage() {}
 
 func (x *Result) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_metapb_meta_proto_msgTypes[181]
+	mi := &file_meta_metapb_meta_proto_msgTypes[182]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -14637,7 +14698,7 @@ func (x *Result) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Result.ProtoReflect.Descriptor instead.
 func (*Result) Descriptor() ([]byte, []int) {
-	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{181}
+	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{182}
 }
 
 func (x *Result) GetId() uint64 {
@@ -14715,7 +14776,7 @@ type Progress struct {
 
 func (x *Progress) Reset() {
 	*x = Progress{}
-	mi := &file_meta_metapb_meta_proto_msgTypes[182]
+	mi := &file_meta_metapb_meta_proto_msgTypes[183]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -14727,7 +14788,7 @@ func (x *Progress) String() string {
 func (*Progress) ProtoMessage() {}
 
 func (x *Progress) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_metapb_meta_proto_msgTypes[182]
+	mi := &file_meta_metapb_meta_proto_msgTypes[183]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -14740,7 +14801,7 @@ func (x *Progress) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Progress.ProtoReflect.Descriptor instead.
 func (*Progress) Descriptor() ([]byte, []int) {
-	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{182}
+	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{183}
 }
 
 func (x *Progress) GetId() uint64 {
@@ -15117,7 +15178,7 @@ const file_meta_metapb_meta_proto_rawDesc = "" +
 	"\f_attachmentsB\x0e\n" +
 	"\f_write_cacheB\n" +
 	"\n" +
-	"\b_promise\"\xdd\x03\n" +
+	"\b_promise\"\x8a\x03\n" +
 	"\fRenewRequest\x120\n" +
 	"\x06client\x18\x01 \x01(\v2\x18.pstorage.meta.v1.ClientR\x06client\x12*\n" +
 	"\x04held\x18\x02 \x03(\v2\x16.pstorage.meta.v1.HeldR\x04held\x12#\n" +
@@ -15127,12 +15188,14 @@ const file_meta_metapb_meta_proto_rawDesc = "" +
 	"\x02io\x18Z \x01(\v2\x14.pstorage.meta.v1.IOR\x02io\x12(\n" +
 	"\x0fforward_address\x18\xc0\x02 \x01(\tR\x0eforwardAddress\x12:\n" +
 	"\tforwarded\x18\xc1\x02 \x03(\v2\x1b.pstorage.meta.v1.ForwardedR\tforwarded\x12\x1b\n" +
-	"\bregained\x18\xff\x06 \x03(\rR\bregained\x12R\n" +
-	"\vunreachable\x18\x80\a \x03(\v2/.pstorage.meta.v1.RenewRequest.UnreachableEntryR\vunreachable\x1a>\n" +
-	"\x10UnreachableEntry\x12\x10\n" +
-	"\x03key\x18\x01 \x01(\rR\x03key\x12\x14\n" +
-	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01B\r\n" +
-	"\v_protection\"\xb2\x02\n" +
+	"\bregained\x18\xff\x06 \x03(\rR\bregained\x12?\n" +
+	"\vunreachable\x18\x80\a \x03(\v2\x1c.pstorage.meta.v1.BrokenPathR\vunreachableB\r\n" +
+	"\v_protection\"U\n" +
+	"\n" +
+	"BrokenPath\x12\x16\n" +
+	"\x06server\x18\x01 \x01(\rR\x06server\x12\x18\n" +
+	"\aaddress\x18\x02 \x01(\tR\aaddress\x12\x15\n" +
+	"\x06age_ms\x18\x03 \x01(\x03R\x05ageMs\"\xb2\x02\n" +
 	"\n" +
 	"RenewReply\x12\x19\n" +
 	"\blease_ms\x18\x01 \x01(\x03R\aleaseMs\x12\x12\n" +
@@ -16246,160 +16309,160 @@ var file_meta_metapb_meta_proto_goTypes = []any{
 	(*Scrubbing)(nil),                // 35: pstorage.meta.v1.Scrubbing
 	(*Held)(nil),                     // 36: pstorage.meta.v1.Held
 	(*RenewRequest)(nil),             // 37: pstorage.meta.v1.RenewRequest
-	(*RenewReply)(nil),               // 38: pstorage.meta.v1.RenewReply
-	(*SettledRequest)(nil),           // 39: pstorage.meta.v1.SettledRequest
-	(*SettledReply)(nil),             // 40: pstorage.meta.v1.SettledReply
-	(*CloseFileRequest)(nil),         // 41: pstorage.meta.v1.CloseFileRequest
-	(*CloseFileReply)(nil),           // 42: pstorage.meta.v1.CloseFileReply
-	(*SetLengthRequest)(nil),         // 43: pstorage.meta.v1.SetLengthRequest
-	(*ReadContentRequest)(nil),       // 44: pstorage.meta.v1.ReadContentRequest
-	(*ReadContentReply)(nil),         // 45: pstorage.meta.v1.ReadContentReply
-	(*Chunk)(nil),                    // 46: pstorage.meta.v1.Chunk
-	(*GetChunksRequest)(nil),         // 47: pstorage.meta.v1.GetChunksRequest
-	(*GetChunksReply)(nil),           // 48: pstorage.meta.v1.GetChunksReply
-	(*AllocateRequest)(nil),          // 49: pstorage.meta.v1.AllocateRequest
-	(*AllocateReply)(nil),            // 50: pstorage.meta.v1.AllocateReply
-	(*DropRequest)(nil),              // 51: pstorage.meta.v1.DropRequest
-	(*DropReply)(nil),                // 52: pstorage.meta.v1.DropReply
-	(*SpaceRequest)(nil),             // 53: pstorage.meta.v1.SpaceRequest
-	(*SpaceReply)(nil),               // 54: pstorage.meta.v1.SpaceReply
-	(*SpaceClaim)(nil),               // 55: pstorage.meta.v1.SpaceClaim
-	(*SpaceGrant)(nil),               // 56: pstorage.meta.v1.SpaceGrant
-	(*SpaceDemand)(nil),              // 57: pstorage.meta.v1.SpaceDemand
-	(*SpaceEstimate)(nil),            // 58: pstorage.meta.v1.SpaceEstimate
-	(*PlacementQuery)(nil),           // 59: pstorage.meta.v1.PlacementQuery
-	(*Placement)(nil),                // 60: pstorage.meta.v1.Placement
-	(*FileSpace)(nil),                // 61: pstorage.meta.v1.FileSpace
-	(*Snapshot)(nil),                 // 62: pstorage.meta.v1.Snapshot
-	(*KeptFile)(nil),                 // 63: pstorage.meta.v1.KeptFile
-	(*SnapshotRequest)(nil),          // 64: pstorage.meta.v1.SnapshotRequest
-	(*NoHolder)(nil),                 // 65: pstorage.meta.v1.NoHolder
-	(*SnapshotReply)(nil),            // 66: pstorage.meta.v1.SnapshotReply
-	(*ListSnapshotsRequest)(nil),     // 67: pstorage.meta.v1.ListSnapshotsRequest
-	(*ListSnapshotsReply)(nil),       // 68: pstorage.meta.v1.ListSnapshotsReply
-	(*SnapshotPosition)(nil),         // 69: pstorage.meta.v1.SnapshotPosition
-	(*DeleteSnapshotRequest)(nil),    // 70: pstorage.meta.v1.DeleteSnapshotRequest
-	(*DeleteSnapshotReply)(nil),      // 71: pstorage.meta.v1.DeleteSnapshotReply
-	(*ProtectSnapshotRequest)(nil),   // 72: pstorage.meta.v1.ProtectSnapshotRequest
-	(*ProtectSnapshotReply)(nil),     // 73: pstorage.meta.v1.ProtectSnapshotReply
-	(*OpenSnapshotRequest)(nil),      // 74: pstorage.meta.v1.OpenSnapshotRequest
-	(*OpenSnapshotReply)(nil),        // 75: pstorage.meta.v1.OpenSnapshotReply
-	(*ReadLimits)(nil),               // 76: pstorage.meta.v1.ReadLimits
-	(*CloneRequest)(nil),             // 77: pstorage.meta.v1.CloneRequest
-	(*SwitchSnapshotRequest)(nil),    // 78: pstorage.meta.v1.SwitchSnapshotRequest
-	(*FlattenRequest)(nil),           // 79: pstorage.meta.v1.FlattenRequest
-	(*FlattenedRequest)(nil),         // 80: pstorage.meta.v1.FlattenedRequest
-	(*FlattenedReply)(nil),           // 81: pstorage.meta.v1.FlattenedReply
-	(*ListPendingRequest)(nil),       // 82: pstorage.meta.v1.ListPendingRequest
-	(*ListPendingReply)(nil),         // 83: pstorage.meta.v1.ListPendingReply
-	(*PendingDeletion)(nil),          // 84: pstorage.meta.v1.PendingDeletion
-	(*Consolidation)(nil),            // 85: pstorage.meta.v1.Consolidation
-	(*TooDeep)(nil),                  // 86: pstorage.meta.v1.TooDeep
-	(*OrdersRequest)(nil),            // 87: pstorage.meta.v1.OrdersRequest
-	(*Order)(nil),                    // 88: pstorage.meta.v1.Order
-	(*HoldRequest)(nil),              // 89: pstorage.meta.v1.HoldRequest
-	(*HoldReply)(nil),                // 90: pstorage.meta.v1.HoldReply
-	(*SnapshotFlushedRequest)(nil),   // 91: pstorage.meta.v1.SnapshotFlushedRequest
-	(*SnapshotFlushedReply)(nil),     // 92: pstorage.meta.v1.SnapshotFlushedReply
-	(*IO)(nil),                       // 93: pstorage.meta.v1.IO
-	(*Activity)(nil),                 // 94: pstorage.meta.v1.Activity
-	(*DiskLoad)(nil),                 // 95: pstorage.meta.v1.DiskLoad
-	(*StatusRequest)(nil),            // 96: pstorage.meta.v1.StatusRequest
-	(*StatusReply)(nil),              // 97: pstorage.meta.v1.StatusReply
-	(*Growth)(nil),                   // 98: pstorage.meta.v1.Growth
-	(*RebuildSpace)(nil),             // 99: pstorage.meta.v1.RebuildSpace
-	(*ActiveClient)(nil),             // 100: pstorage.meta.v1.ActiveClient
-	(*ActiveVolume)(nil),             // 101: pstorage.meta.v1.ActiveVolume
-	(*Replication)(nil),              // 102: pstorage.meta.v1.Replication
-	(*Room)(nil),                     // 103: pstorage.meta.v1.Room
-	(*ChunkStates)(nil),              // 104: pstorage.meta.v1.ChunkStates
-	(*Network)(nil),                  // 105: pstorage.meta.v1.Network
-	(*Condition)(nil),                // 106: pstorage.meta.v1.Condition
-	(*Recovery)(nil),                 // 107: pstorage.meta.v1.Recovery
-	(*Mds)(nil),                      // 108: pstorage.meta.v1.Mds
-	(*MdsLoad)(nil),                  // 109: pstorage.meta.v1.MdsLoad
-	(*MembersRequest)(nil),           // 110: pstorage.meta.v1.MembersRequest
-	(*MembersReply)(nil),             // 111: pstorage.meta.v1.MembersReply
-	(*JoinMdsRequest)(nil),           // 112: pstorage.meta.v1.JoinMdsRequest
-	(*JoinMdsReply)(nil),             // 113: pstorage.meta.v1.JoinMdsReply
-	(*PresentMdsRequest)(nil),        // 114: pstorage.meta.v1.PresentMdsRequest
-	(*DiskSpace)(nil),                // 115: pstorage.meta.v1.DiskSpace
-	(*PresentMdsReply)(nil),          // 116: pstorage.meta.v1.PresentMdsReply
-	(*ListNodesRequest)(nil),         // 117: pstorage.meta.v1.ListNodesRequest
-	(*ListNodesReply)(nil),           // 118: pstorage.meta.v1.ListNodesReply
-	(*CertifiedNode)(nil),            // 119: pstorage.meta.v1.CertifiedNode
-	(*RevokeNodeRequest)(nil),        // 120: pstorage.meta.v1.RevokeNodeRequest
-	(*RevokeNodeReply)(nil),          // 121: pstorage.meta.v1.RevokeNodeReply
-	(*CreateTokenRequest)(nil),       // 122: pstorage.meta.v1.CreateTokenRequest
-	(*CreateTokenReply)(nil),         // 123: pstorage.meta.v1.CreateTokenReply
-	(*ListTokensRequest)(nil),        // 124: pstorage.meta.v1.ListTokensRequest
-	(*ListTokensReply)(nil),          // 125: pstorage.meta.v1.ListTokensReply
-	(*JoinToken)(nil),                // 126: pstorage.meta.v1.JoinToken
-	(*RevokeTokenRequest)(nil),       // 127: pstorage.meta.v1.RevokeTokenRequest
-	(*RevokeTokenReply)(nil),         // 128: pstorage.meta.v1.RevokeTokenReply
-	(*SetProtectionRequest)(nil),     // 129: pstorage.meta.v1.SetProtectionRequest
-	(*SetProtectionReply)(nil),       // 130: pstorage.meta.v1.SetProtectionReply
-	(*RotateAuthorityRequest)(nil),   // 131: pstorage.meta.v1.RotateAuthorityRequest
-	(*RotateAuthorityReply)(nil),     // 132: pstorage.meta.v1.RotateAuthorityReply
-	(*RemoveMdsRequest)(nil),         // 133: pstorage.meta.v1.RemoveMdsRequest
-	(*RemoveMdsReply)(nil),           // 134: pstorage.meta.v1.RemoveMdsReply
-	(*Export)(nil),                   // 135: pstorage.meta.v1.Export
-	(*SetExportRequest)(nil),         // 136: pstorage.meta.v1.SetExportRequest
-	(*DeleteExportRequest)(nil),      // 137: pstorage.meta.v1.DeleteExportRequest
-	(*DeleteExportReply)(nil),        // 138: pstorage.meta.v1.DeleteExportReply
-	(*NbdBinding)(nil),               // 139: pstorage.meta.v1.NbdBinding
-	(*BindNbdClientReply)(nil),       // 140: pstorage.meta.v1.BindNbdClientReply
-	(*ListClaimsRequest)(nil),        // 141: pstorage.meta.v1.ListClaimsRequest
-	(*Claim)(nil),                    // 142: pstorage.meta.v1.Claim
-	(*Claims)(nil),                   // 143: pstorage.meta.v1.Claims
-	(*UnbindNbdClientReply)(nil),     // 144: pstorage.meta.v1.UnbindNbdClientReply
-	(*ListExportsRequest)(nil),       // 145: pstorage.meta.v1.ListExportsRequest
-	(*ListExportsReply)(nil),         // 146: pstorage.meta.v1.ListExportsReply
-	(*SetConfigRequest)(nil),         // 147: pstorage.meta.v1.SetConfigRequest
-	(*SetConfigReply)(nil),           // 148: pstorage.meta.v1.SetConfigReply
-	(*CreateServerRequest)(nil),      // 149: pstorage.meta.v1.CreateServerRequest
-	(*CreateServerReply)(nil),        // 150: pstorage.meta.v1.CreateServerReply
-	(*RemoveServersRequest)(nil),     // 151: pstorage.meta.v1.RemoveServersRequest
-	(*RemoveServersReply)(nil),       // 152: pstorage.meta.v1.RemoveServersReply
-	(*Removal)(nil),                  // 153: pstorage.meta.v1.Removal
-	(*StartingRequest)(nil),          // 154: pstorage.meta.v1.StartingRequest
-	(*StartingReply)(nil),            // 155: pstorage.meta.v1.StartingReply
-	(*DiskFault)(nil),                // 156: pstorage.meta.v1.DiskFault
-	(*FromServer)(nil),               // 157: pstorage.meta.v1.FromServer
-	(*Question)(nil),                 // 158: pstorage.meta.v1.Question
-	(*Register)(nil),                 // 159: pstorage.meta.v1.Register
-	(*Generation)(nil),               // 160: pstorage.meta.v1.Generation
-	(*InventoryPage)(nil),            // 161: pstorage.meta.v1.InventoryPage
-	(*Replica)(nil),                  // 162: pstorage.meta.v1.Replica
-	(*Heartbeat)(nil),                // 163: pstorage.meta.v1.Heartbeat
-	(*Scrubbed)(nil),                 // 164: pstorage.meta.v1.Scrubbed
-	(*FileDates)(nil),                // 165: pstorage.meta.v1.FileDates
-	(*BadReplicas)(nil),              // 166: pstorage.meta.v1.BadReplicas
-	(*ToServer)(nil),                 // 167: pstorage.meta.v1.ToServer
-	(*Duplicate)(nil),                // 168: pstorage.meta.v1.Duplicate
-	(*Position)(nil),                 // 169: pstorage.meta.v1.Position
-	(*Admission)(nil),                // 170: pstorage.meta.v1.Admission
-	(*ChunkAt)(nil),                  // 171: pstorage.meta.v1.ChunkAt
-	(*Command)(nil),                  // 172: pstorage.meta.v1.Command
-	(*Prepare)(nil),                  // 173: pstorage.meta.v1.Prepare
-	(*PrepareChunk)(nil),             // 174: pstorage.meta.v1.PrepareChunk
-	(*BumpVersions)(nil),             // 175: pstorage.meta.v1.BumpVersions
-	(*Demote)(nil),                   // 176: pstorage.meta.v1.Demote
-	(*Remove)(nil),                   // 177: pstorage.meta.v1.Remove
-	(*Pull)(nil),                     // 178: pstorage.meta.v1.Pull
-	(*CancelPull)(nil),               // 179: pstorage.meta.v1.CancelPull
-	(*Promote)(nil),                  // 180: pstorage.meta.v1.Promote
-	(*ClearUnverified)(nil),          // 181: pstorage.meta.v1.ClearUnverified
-	(*AllowFlush)(nil),               // 182: pstorage.meta.v1.AllowFlush
-	(*Verify)(nil),                   // 183: pstorage.meta.v1.Verify
-	(*Mend)(nil),                     // 184: pstorage.meta.v1.Mend
-	(*Merge)(nil),                    // 185: pstorage.meta.v1.Merge
-	(*Result)(nil),                   // 186: pstorage.meta.v1.Result
-	(*Progress)(nil),                 // 187: pstorage.meta.v1.Progress
-	nil,                              // 188: pstorage.meta.v1.FileInfo.LabelsEntry
-	nil,                              // 189: pstorage.meta.v1.CreateRequest.LabelsEntry
-	nil,                              // 190: pstorage.meta.v1.SetLabelsRequest.SetEntry
-	nil,                              // 191: pstorage.meta.v1.RenewRequest.UnreachableEntry
+	(*BrokenPath)(nil),               // 38: pstorage.meta.v1.BrokenPath
+	(*RenewReply)(nil),               // 39: pstorage.meta.v1.RenewReply
+	(*SettledRequest)(nil),           // 40: pstorage.meta.v1.SettledRequest
+	(*SettledReply)(nil),             // 41: pstorage.meta.v1.SettledReply
+	(*CloseFileRequest)(nil),         // 42: pstorage.meta.v1.CloseFileRequest
+	(*CloseFileReply)(nil),           // 43: pstorage.meta.v1.CloseFileReply
+	(*SetLengthRequest)(nil),         // 44: pstorage.meta.v1.SetLengthRequest
+	(*ReadContentRequest)(nil),       // 45: pstorage.meta.v1.ReadContentRequest
+	(*ReadContentReply)(nil),         // 46: pstorage.meta.v1.ReadContentReply
+	(*Chunk)(nil),                    // 47: pstorage.meta.v1.Chunk
+	(*GetChunksRequest)(nil),         // 48: pstorage.meta.v1.GetChunksRequest
+	(*GetChunksReply)(nil),           // 49: pstorage.meta.v1.GetChunksReply
+	(*AllocateRequest)(nil),          // 50: pstorage.meta.v1.AllocateRequest
+	(*AllocateReply)(nil),            // 51: pstorage.meta.v1.AllocateReply
+	(*DropRequest)(nil),              // 52: pstorage.meta.v1.DropRequest
+	(*DropReply)(nil),                // 53: pstorage.meta.v1.DropReply
+	(*SpaceRequest)(nil),             // 54: pstorage.meta.v1.SpaceRequest
+	(*SpaceReply)(nil),               // 55: pstorage.meta.v1.SpaceReply
+	(*SpaceClaim)(nil),               // 56: pstorage.meta.v1.SpaceClaim
+	(*SpaceGrant)(nil),               // 57: pstorage.meta.v1.SpaceGrant
+	(*SpaceDemand)(nil),              // 58: pstorage.meta.v1.SpaceDemand
+	(*SpaceEstimate)(nil),            // 59: pstorage.meta.v1.SpaceEstimate
+	(*PlacementQuery)(nil),           // 60: pstorage.meta.v1.PlacementQuery
+	(*Placement)(nil),                // 61: pstorage.meta.v1.Placement
+	(*FileSpace)(nil),                // 62: pstorage.meta.v1.FileSpace
+	(*Snapshot)(nil),                 // 63: pstorage.meta.v1.Snapshot
+	(*KeptFile)(nil),                 // 64: pstorage.meta.v1.KeptFile
+	(*SnapshotRequest)(nil),          // 65: pstorage.meta.v1.SnapshotRequest
+	(*NoHolder)(nil),                 // 66: pstorage.meta.v1.NoHolder
+	(*SnapshotReply)(nil),            // 67: pstorage.meta.v1.SnapshotReply
+	(*ListSnapshotsRequest)(nil),     // 68: pstorage.meta.v1.ListSnapshotsRequest
+	(*ListSnapshotsReply)(nil),       // 69: pstorage.meta.v1.ListSnapshotsReply
+	(*SnapshotPosition)(nil),         // 70: pstorage.meta.v1.SnapshotPosition
+	(*DeleteSnapshotRequest)(nil),    // 71: pstorage.meta.v1.DeleteSnapshotRequest
+	(*DeleteSnapshotReply)(nil),      // 72: pstorage.meta.v1.DeleteSnapshotReply
+	(*ProtectSnapshotRequest)(nil),   // 73: pstorage.meta.v1.ProtectSnapshotRequest
+	(*ProtectSnapshotReply)(nil),     // 74: pstorage.meta.v1.ProtectSnapshotReply
+	(*OpenSnapshotRequest)(nil),      // 75: pstorage.meta.v1.OpenSnapshotRequest
+	(*OpenSnapshotReply)(nil),        // 76: pstorage.meta.v1.OpenSnapshotReply
+	(*ReadLimits)(nil),               // 77: pstorage.meta.v1.ReadLimits
+	(*CloneRequest)(nil),             // 78: pstorage.meta.v1.CloneRequest
+	(*SwitchSnapshotRequest)(nil),    // 79: pstorage.meta.v1.SwitchSnapshotRequest
+	(*FlattenRequest)(nil),           // 80: pstorage.meta.v1.FlattenRequest
+	(*FlattenedRequest)(nil),         // 81: pstorage.meta.v1.FlattenedRequest
+	(*FlattenedReply)(nil),           // 82: pstorage.meta.v1.FlattenedReply
+	(*ListPendingRequest)(nil),       // 83: pstorage.meta.v1.ListPendingRequest
+	(*ListPendingReply)(nil),         // 84: pstorage.meta.v1.ListPendingReply
+	(*PendingDeletion)(nil),          // 85: pstorage.meta.v1.PendingDeletion
+	(*Consolidation)(nil),            // 86: pstorage.meta.v1.Consolidation
+	(*TooDeep)(nil),                  // 87: pstorage.meta.v1.TooDeep
+	(*OrdersRequest)(nil),            // 88: pstorage.meta.v1.OrdersRequest
+	(*Order)(nil),                    // 89: pstorage.meta.v1.Order
+	(*HoldRequest)(nil),              // 90: pstorage.meta.v1.HoldRequest
+	(*HoldReply)(nil),                // 91: pstorage.meta.v1.HoldReply
+	(*SnapshotFlushedRequest)(nil),   // 92: pstorage.meta.v1.SnapshotFlushedRequest
+	(*SnapshotFlushedReply)(nil),     // 93: pstorage.meta.v1.SnapshotFlushedReply
+	(*IO)(nil),                       // 94: pstorage.meta.v1.IO
+	(*Activity)(nil),                 // 95: pstorage.meta.v1.Activity
+	(*DiskLoad)(nil),                 // 96: pstorage.meta.v1.DiskLoad
+	(*StatusRequest)(nil),            // 97: pstorage.meta.v1.StatusRequest
+	(*StatusReply)(nil),              // 98: pstorage.meta.v1.StatusReply
+	(*Growth)(nil),                   // 99: pstorage.meta.v1.Growth
+	(*RebuildSpace)(nil),             // 100: pstorage.meta.v1.RebuildSpace
+	(*ActiveClient)(nil),             // 101: pstorage.meta.v1.ActiveClient
+	(*ActiveVolume)(nil),             // 102: pstorage.meta.v1.ActiveVolume
+	(*Replication)(nil),              // 103: pstorage.meta.v1.Replication
+	(*Room)(nil),                     // 104: pstorage.meta.v1.Room
+	(*ChunkStates)(nil),              // 105: pstorage.meta.v1.ChunkStates
+	(*Network)(nil),                  // 106: pstorage.meta.v1.Network
+	(*Condition)(nil),                // 107: pstorage.meta.v1.Condition
+	(*Recovery)(nil),                 // 108: pstorage.meta.v1.Recovery
+	(*Mds)(nil),                      // 109: pstorage.meta.v1.Mds
+	(*MdsLoad)(nil),                  // 110: pstorage.meta.v1.MdsLoad
+	(*MembersRequest)(nil),           // 111: pstorage.meta.v1.MembersRequest
+	(*MembersReply)(nil),             // 112: pstorage.meta.v1.MembersReply
+	(*JoinMdsRequest)(nil),           // 113: pstorage.meta.v1.JoinMdsRequest
+	(*JoinMdsReply)(nil),             // 114: pstorage.meta.v1.JoinMdsReply
+	(*PresentMdsRequest)(nil),        // 115: pstorage.meta.v1.PresentMdsRequest
+	(*DiskSpace)(nil),                // 116: pstorage.meta.v1.DiskSpace
+	(*PresentMdsReply)(nil),          // 117: pstorage.meta.v1.PresentMdsReply
+	(*ListNodesRequest)(nil),         // 118: pstorage.meta.v1.ListNodesRequest
+	(*ListNodesReply)(nil),           // 119: pstorage.meta.v1.ListNodesReply
+	(*CertifiedNode)(nil),            // 120: pstorage.meta.v1.CertifiedNode
+	(*RevokeNodeRequest)(nil),        // 121: pstorage.meta.v1.RevokeNodeRequest
+	(*RevokeNodeReply)(nil),          // 122: pstorage.meta.v1.RevokeNodeReply
+	(*CreateTokenRequest)(nil),       // 123: pstorage.meta.v1.CreateTokenRequest
+	(*CreateTokenReply)(nil),         // 124: pstorage.meta.v1.CreateTokenReply
+	(*ListTokensRequest)(nil),        // 125: pstorage.meta.v1.ListTokensRequest
+	(*ListTokensReply)(nil),          // 126: pstorage.meta.v1.ListTokensReply
+	(*JoinToken)(nil),                // 127: pstorage.meta.v1.JoinToken
+	(*RevokeTokenRequest)(nil),       // 128: pstorage.meta.v1.RevokeTokenRequest
+	(*RevokeTokenReply)(nil),         // 129: pstorage.meta.v1.RevokeTokenReply
+	(*SetProtectionRequest)(nil),     // 130: pstorage.meta.v1.SetProtectionRequest
+	(*SetProtectionReply)(nil),       // 131: pstorage.meta.v1.SetProtectionReply
+	(*RotateAuthorityRequest)(nil),   // 132: pstorage.meta.v1.RotateAuthorityRequest
+	(*RotateAuthorityReply)(nil),     // 133: pstorage.meta.v1.RotateAuthorityReply
+	(*RemoveMdsRequest)(nil),         // 134: pstorage.meta.v1.RemoveMdsRequest
+	(*RemoveMdsReply)(nil),           // 135: pstorage.meta.v1.RemoveMdsReply
+	(*Export)(nil),                   // 136: pstorage.meta.v1.Export
+	(*SetExportRequest)(nil),         // 137: pstorage.meta.v1.SetExportRequest
+	(*DeleteExportRequest)(nil),      // 138: pstorage.meta.v1.DeleteExportRequest
+	(*DeleteExportReply)(nil),        // 139: pstorage.meta.v1.DeleteExportReply
+	(*NbdBinding)(nil),               // 140: pstorage.meta.v1.NbdBinding
+	(*BindNbdClientReply)(nil),       // 141: pstorage.meta.v1.BindNbdClientReply
+	(*ListClaimsRequest)(nil),        // 142: pstorage.meta.v1.ListClaimsRequest
+	(*Claim)(nil),                    // 143: pstorage.meta.v1.Claim
+	(*Claims)(nil),                   // 144: pstorage.meta.v1.Claims
+	(*UnbindNbdClientReply)(nil),     // 145: pstorage.meta.v1.UnbindNbdClientReply
+	(*ListExportsRequest)(nil),       // 146: pstorage.meta.v1.ListExportsRequest
+	(*ListExportsReply)(nil),         // 147: pstorage.meta.v1.ListExportsReply
+	(*SetConfigRequest)(nil),         // 148: pstorage.meta.v1.SetConfigRequest
+	(*SetConfigReply)(nil),           // 149: pstorage.meta.v1.SetConfigReply
+	(*CreateServerRequest)(nil),      // 150: pstorage.meta.v1.CreateServerRequest
+	(*CreateServerReply)(nil),        // 151: pstorage.meta.v1.CreateServerReply
+	(*RemoveServersRequest)(nil),     // 152: pstorage.meta.v1.RemoveServersRequest
+	(*RemoveServersReply)(nil),       // 153: pstorage.meta.v1.RemoveServersReply
+	(*Removal)(nil),                  // 154: pstorage.meta.v1.Removal
+	(*StartingRequest)(nil),          // 155: pstorage.meta.v1.StartingRequest
+	(*StartingReply)(nil),            // 156: pstorage.meta.v1.StartingReply
+	(*DiskFault)(nil),                // 157: pstorage.meta.v1.DiskFault
+	(*FromServer)(nil),               // 158: pstorage.meta.v1.FromServer
+	(*Question)(nil),                 // 159: pstorage.meta.v1.Question
+	(*Register)(nil),                 // 160: pstorage.meta.v1.Register
+	(*Generation)(nil),               // 161: pstorage.meta.v1.Generation
+	(*InventoryPage)(nil),            // 162: pstorage.meta.v1.InventoryPage
+	(*Replica)(nil),                  // 163: pstorage.meta.v1.Replica
+	(*Heartbeat)(nil),                // 164: pstorage.meta.v1.Heartbeat
+	(*Scrubbed)(nil),                 // 165: pstorage.meta.v1.Scrubbed
+	(*FileDates)(nil),                // 166: pstorage.meta.v1.FileDates
+	(*BadReplicas)(nil),              // 167: pstorage.meta.v1.BadReplicas
+	(*ToServer)(nil),                 // 168: pstorage.meta.v1.ToServer
+	(*Duplicate)(nil),                // 169: pstorage.meta.v1.Duplicate
+	(*Position)(nil),                 // 170: pstorage.meta.v1.Position
+	(*Admission)(nil),                // 171: pstorage.meta.v1.Admission
+	(*ChunkAt)(nil),                  // 172: pstorage.meta.v1.ChunkAt
+	(*Command)(nil),                  // 173: pstorage.meta.v1.Command
+	(*Prepare)(nil),                  // 174: pstorage.meta.v1.Prepare
+	(*PrepareChunk)(nil),             // 175: pstorage.meta.v1.PrepareChunk
+	(*BumpVersions)(nil),             // 176: pstorage.meta.v1.BumpVersions
+	(*Demote)(nil),                   // 177: pstorage.meta.v1.Demote
+	(*Remove)(nil),                   // 178: pstorage.meta.v1.Remove
+	(*Pull)(nil),                     // 179: pstorage.meta.v1.Pull
+	(*CancelPull)(nil),               // 180: pstorage.meta.v1.CancelPull
+	(*Promote)(nil),                  // 181: pstorage.meta.v1.Promote
+	(*ClearUnverified)(nil),          // 182: pstorage.meta.v1.ClearUnverified
+	(*AllowFlush)(nil),               // 183: pstorage.meta.v1.AllowFlush
+	(*Verify)(nil),                   // 184: pstorage.meta.v1.Verify
+	(*Mend)(nil),                     // 185: pstorage.meta.v1.Mend
+	(*Merge)(nil),                    // 186: pstorage.meta.v1.Merge
+	(*Result)(nil),                   // 187: pstorage.meta.v1.Result
+	(*Progress)(nil),                 // 188: pstorage.meta.v1.Progress
+	nil,                              // 189: pstorage.meta.v1.FileInfo.LabelsEntry
+	nil,                              // 190: pstorage.meta.v1.CreateRequest.LabelsEntry
+	nil,                              // 191: pstorage.meta.v1.SetLabelsRequest.SetEntry
 	nil,                              // 192: pstorage.meta.v1.Snapshot.LabelsEntry
 	nil,                              // 193: pstorage.meta.v1.SnapshotRequest.LabelsEntry
 	nil,                              // 194: pstorage.meta.v1.CloneRequest.LabelsEntry
@@ -16431,9 +16494,9 @@ var file_meta_metapb_meta_proto_depIdxs = []int32{
 	10,  // 3: pstorage.meta.v1.FileInfo.incoming:type_name -> pstorage.meta.v1.Incoming
 	11,  // 4: pstorage.meta.v1.FileInfo.schedule:type_name -> pstorage.meta.v1.Schedule
 	13,  // 5: pstorage.meta.v1.FileInfo.quotas:type_name -> pstorage.meta.v1.Quota
-	93,  // 6: pstorage.meta.v1.FileInfo.io:type_name -> pstorage.meta.v1.IO
-	106, // 7: pstorage.meta.v1.FileInfo.conditions:type_name -> pstorage.meta.v1.Condition
-	188, // 8: pstorage.meta.v1.FileInfo.labels:type_name -> pstorage.meta.v1.FileInfo.LabelsEntry
+	94,  // 6: pstorage.meta.v1.FileInfo.io:type_name -> pstorage.meta.v1.IO
+	107, // 7: pstorage.meta.v1.FileInfo.conditions:type_name -> pstorage.meta.v1.Condition
+	189, // 8: pstorage.meta.v1.FileInfo.labels:type_name -> pstorage.meta.v1.FileInfo.LabelsEntry
 	199, // 9: pstorage.meta.v1.FileInfo.sharing:type_name -> pstorage.meta.v1.Sharing
 	8,   // 10: pstorage.meta.v1.FileInfo.last_backup:type_name -> pstorage.meta.v1.LastBackup
 	200, // 11: pstorage.meta.v1.FileInfo.packing:type_name -> pstorage.pack.v1.Status
@@ -16443,11 +16506,11 @@ var file_meta_metapb_meta_proto_depIdxs = []int32{
 	10,  // 15: pstorage.meta.v1.SetIncomingRequest.incoming:type_name -> pstorage.meta.v1.Incoming
 	6,   // 16: pstorage.meta.v1.CreateRequest.attributes:type_name -> pstorage.meta.v1.Attributes
 	10,  // 17: pstorage.meta.v1.CreateRequest.incoming:type_name -> pstorage.meta.v1.Incoming
-	189, // 18: pstorage.meta.v1.CreateRequest.labels:type_name -> pstorage.meta.v1.CreateRequest.LabelsEntry
+	190, // 18: pstorage.meta.v1.CreateRequest.labels:type_name -> pstorage.meta.v1.CreateRequest.LabelsEntry
 	201, // 19: pstorage.meta.v1.CreateRequest.check:type_name -> pstorage.pack.v1.Check
-	190, // 20: pstorage.meta.v1.SetLabelsRequest.set:type_name -> pstorage.meta.v1.SetLabelsRequest.SetEntry
+	191, // 20: pstorage.meta.v1.SetLabelsRequest.set:type_name -> pstorage.meta.v1.SetLabelsRequest.SetEntry
 	7,   // 21: pstorage.meta.v1.SetLabelsReply.file:type_name -> pstorage.meta.v1.FileInfo
-	62,  // 22: pstorage.meta.v1.SetLabelsReply.snapshot:type_name -> pstorage.meta.v1.Snapshot
+	63,  // 22: pstorage.meta.v1.SetLabelsReply.snapshot:type_name -> pstorage.meta.v1.Snapshot
 	19,  // 23: pstorage.meta.v1.ListRequest.labels:type_name -> pstorage.meta.v1.LabelSelector
 	7,   // 24: pstorage.meta.v1.ListReply.files:type_name -> pstorage.meta.v1.FileInfo
 	6,   // 25: pstorage.meta.v1.SetAttributesRequest.attributes:type_name -> pstorage.meta.v1.Attributes
@@ -16459,163 +16522,163 @@ var file_meta_metapb_meta_proto_depIdxs = []int32{
 	33,  // 31: pstorage.meta.v1.OpenReply.servers:type_name -> pstorage.meta.v1.Server
 	1,   // 32: pstorage.meta.v1.Server.state:type_name -> pstorage.meta.v1.Server.State
 	35,  // 33: pstorage.meta.v1.Server.scrubbing:type_name -> pstorage.meta.v1.Scrubbing
-	168, // 34: pstorage.meta.v1.Server.duplicates:type_name -> pstorage.meta.v1.Duplicate
+	169, // 34: pstorage.meta.v1.Server.duplicates:type_name -> pstorage.meta.v1.Duplicate
 	34,  // 35: pstorage.meta.v1.Server.replay:type_name -> pstorage.meta.v1.Replay
-	94,  // 36: pstorage.meta.v1.Server.activity:type_name -> pstorage.meta.v1.Activity
-	93,  // 37: pstorage.meta.v1.Held.io:type_name -> pstorage.meta.v1.IO
+	95,  // 36: pstorage.meta.v1.Server.activity:type_name -> pstorage.meta.v1.Activity
+	94,  // 37: pstorage.meta.v1.Held.io:type_name -> pstorage.meta.v1.IO
 	27,  // 38: pstorage.meta.v1.RenewRequest.client:type_name -> pstorage.meta.v1.Client
 	36,  // 39: pstorage.meta.v1.RenewRequest.held:type_name -> pstorage.meta.v1.Held
-	93,  // 40: pstorage.meta.v1.RenewRequest.io:type_name -> pstorage.meta.v1.IO
+	94,  // 40: pstorage.meta.v1.RenewRequest.io:type_name -> pstorage.meta.v1.IO
 	30,  // 41: pstorage.meta.v1.RenewRequest.forwarded:type_name -> pstorage.meta.v1.Forwarded
-	191, // 42: pstorage.meta.v1.RenewRequest.unreachable:type_name -> pstorage.meta.v1.RenewRequest.UnreachableEntry
+	38,  // 42: pstorage.meta.v1.RenewRequest.unreachable:type_name -> pstorage.meta.v1.BrokenPath
 	7,   // 43: pstorage.meta.v1.RenewReply.changed:type_name -> pstorage.meta.v1.FileInfo
 	32,  // 44: pstorage.meta.v1.RenewReply.protection:type_name -> pstorage.meta.v1.Protection
 	27,  // 45: pstorage.meta.v1.SettledRequest.client:type_name -> pstorage.meta.v1.Client
 	27,  // 46: pstorage.meta.v1.CloseFileRequest.client:type_name -> pstorage.meta.v1.Client
 	27,  // 47: pstorage.meta.v1.SetLengthRequest.client:type_name -> pstorage.meta.v1.Client
-	46,  // 48: pstorage.meta.v1.GetChunksReply.chunks:type_name -> pstorage.meta.v1.Chunk
+	47,  // 48: pstorage.meta.v1.GetChunksReply.chunks:type_name -> pstorage.meta.v1.Chunk
 	33,  // 49: pstorage.meta.v1.GetChunksReply.servers:type_name -> pstorage.meta.v1.Server
 	7,   // 50: pstorage.meta.v1.GetChunksReply.info:type_name -> pstorage.meta.v1.FileInfo
 	32,  // 51: pstorage.meta.v1.GetChunksReply.protection:type_name -> pstorage.meta.v1.Protection
 	27,  // 52: pstorage.meta.v1.AllocateRequest.client:type_name -> pstorage.meta.v1.Client
-	46,  // 53: pstorage.meta.v1.AllocateReply.chunks:type_name -> pstorage.meta.v1.Chunk
+	47,  // 53: pstorage.meta.v1.AllocateReply.chunks:type_name -> pstorage.meta.v1.Chunk
 	33,  // 54: pstorage.meta.v1.AllocateReply.servers:type_name -> pstorage.meta.v1.Server
 	27,  // 55: pstorage.meta.v1.DropRequest.client:type_name -> pstorage.meta.v1.Client
-	46,  // 56: pstorage.meta.v1.DropReply.dropped:type_name -> pstorage.meta.v1.Chunk
-	46,  // 57: pstorage.meta.v1.DropReply.refused:type_name -> pstorage.meta.v1.Chunk
-	59,  // 58: pstorage.meta.v1.SpaceRequest.placement:type_name -> pstorage.meta.v1.PlacementQuery
-	55,  // 59: pstorage.meta.v1.SpaceRequest.claim:type_name -> pstorage.meta.v1.SpaceClaim
-	57,  // 60: pstorage.meta.v1.SpaceRequest.demand:type_name -> pstorage.meta.v1.SpaceDemand
-	61,  // 61: pstorage.meta.v1.SpaceReply.files:type_name -> pstorage.meta.v1.FileSpace
-	60,  // 62: pstorage.meta.v1.SpaceReply.placement:type_name -> pstorage.meta.v1.Placement
-	56,  // 63: pstorage.meta.v1.SpaceReply.grant:type_name -> pstorage.meta.v1.SpaceGrant
-	58,  // 64: pstorage.meta.v1.SpaceReply.estimate:type_name -> pstorage.meta.v1.SpaceEstimate
+	47,  // 56: pstorage.meta.v1.DropReply.dropped:type_name -> pstorage.meta.v1.Chunk
+	47,  // 57: pstorage.meta.v1.DropReply.refused:type_name -> pstorage.meta.v1.Chunk
+	60,  // 58: pstorage.meta.v1.SpaceRequest.placement:type_name -> pstorage.meta.v1.PlacementQuery
+	56,  // 59: pstorage.meta.v1.SpaceRequest.claim:type_name -> pstorage.meta.v1.SpaceClaim
+	58,  // 60: pstorage.meta.v1.SpaceRequest.demand:type_name -> pstorage.meta.v1.SpaceDemand
+	62,  // 61: pstorage.meta.v1.SpaceReply.files:type_name -> pstorage.meta.v1.FileSpace
+	61,  // 62: pstorage.meta.v1.SpaceReply.placement:type_name -> pstorage.meta.v1.Placement
+	57,  // 63: pstorage.meta.v1.SpaceReply.grant:type_name -> pstorage.meta.v1.SpaceGrant
+	59,  // 64: pstorage.meta.v1.SpaceReply.estimate:type_name -> pstorage.meta.v1.SpaceEstimate
 	27,  // 65: pstorage.meta.v1.SpaceClaim.client:type_name -> pstorage.meta.v1.Client
-	59,  // 66: pstorage.meta.v1.SpaceDemand.volume:type_name -> pstorage.meta.v1.PlacementQuery
+	60,  // 66: pstorage.meta.v1.SpaceDemand.volume:type_name -> pstorage.meta.v1.PlacementQuery
 	6,   // 67: pstorage.meta.v1.PlacementQuery.attributes:type_name -> pstorage.meta.v1.Attributes
 	192, // 68: pstorage.meta.v1.Snapshot.labels:type_name -> pstorage.meta.v1.Snapshot.LabelsEntry
-	63,  // 69: pstorage.meta.v1.Snapshot.kept_file:type_name -> pstorage.meta.v1.KeptFile
+	64,  // 69: pstorage.meta.v1.Snapshot.kept_file:type_name -> pstorage.meta.v1.KeptFile
 	193, // 70: pstorage.meta.v1.SnapshotRequest.labels:type_name -> pstorage.meta.v1.SnapshotRequest.LabelsEntry
-	62,  // 71: pstorage.meta.v1.SnapshotReply.snapshots:type_name -> pstorage.meta.v1.Snapshot
+	63,  // 71: pstorage.meta.v1.SnapshotReply.snapshots:type_name -> pstorage.meta.v1.Snapshot
 	19,  // 72: pstorage.meta.v1.ListSnapshotsRequest.labels:type_name -> pstorage.meta.v1.LabelSelector
-	69,  // 73: pstorage.meta.v1.ListSnapshotsRequest.after:type_name -> pstorage.meta.v1.SnapshotPosition
-	62,  // 74: pstorage.meta.v1.ListSnapshotsReply.snapshots:type_name -> pstorage.meta.v1.Snapshot
-	69,  // 75: pstorage.meta.v1.ListSnapshotsReply.next:type_name -> pstorage.meta.v1.SnapshotPosition
-	62,  // 76: pstorage.meta.v1.ProtectSnapshotReply.snapshot:type_name -> pstorage.meta.v1.Snapshot
-	62,  // 77: pstorage.meta.v1.OpenSnapshotReply.snapshot:type_name -> pstorage.meta.v1.Snapshot
+	70,  // 73: pstorage.meta.v1.ListSnapshotsRequest.after:type_name -> pstorage.meta.v1.SnapshotPosition
+	63,  // 74: pstorage.meta.v1.ListSnapshotsReply.snapshots:type_name -> pstorage.meta.v1.Snapshot
+	70,  // 75: pstorage.meta.v1.ListSnapshotsReply.next:type_name -> pstorage.meta.v1.SnapshotPosition
+	63,  // 76: pstorage.meta.v1.ProtectSnapshotReply.snapshot:type_name -> pstorage.meta.v1.Snapshot
+	63,  // 77: pstorage.meta.v1.OpenSnapshotReply.snapshot:type_name -> pstorage.meta.v1.Snapshot
 	7,   // 78: pstorage.meta.v1.OpenSnapshotReply.file:type_name -> pstorage.meta.v1.FileInfo
 	33,  // 79: pstorage.meta.v1.OpenSnapshotReply.servers:type_name -> pstorage.meta.v1.Server
-	76,  // 80: pstorage.meta.v1.OpenSnapshotReply.limits:type_name -> pstorage.meta.v1.ReadLimits
+	77,  // 80: pstorage.meta.v1.OpenSnapshotReply.limits:type_name -> pstorage.meta.v1.ReadLimits
 	6,   // 81: pstorage.meta.v1.ReadLimits.attributes:type_name -> pstorage.meta.v1.Attributes
 	6,   // 82: pstorage.meta.v1.CloneRequest.attributes:type_name -> pstorage.meta.v1.Attributes
 	194, // 83: pstorage.meta.v1.CloneRequest.labels:type_name -> pstorage.meta.v1.CloneRequest.LabelsEntry
 	201, // 84: pstorage.meta.v1.CloneRequest.check:type_name -> pstorage.pack.v1.Check
 	27,  // 85: pstorage.meta.v1.FlattenedRequest.client:type_name -> pstorage.meta.v1.Client
-	84,  // 86: pstorage.meta.v1.ListPendingReply.deletions:type_name -> pstorage.meta.v1.PendingDeletion
-	85,  // 87: pstorage.meta.v1.ListPendingReply.consolidations:type_name -> pstorage.meta.v1.Consolidation
+	85,  // 86: pstorage.meta.v1.ListPendingReply.deletions:type_name -> pstorage.meta.v1.PendingDeletion
+	86,  // 87: pstorage.meta.v1.ListPendingReply.consolidations:type_name -> pstorage.meta.v1.Consolidation
 	27,  // 88: pstorage.meta.v1.OrdersRequest.client:type_name -> pstorage.meta.v1.Client
 	27,  // 89: pstorage.meta.v1.HoldRequest.client:type_name -> pstorage.meta.v1.Client
 	27,  // 90: pstorage.meta.v1.SnapshotFlushedRequest.client:type_name -> pstorage.meta.v1.Client
-	93,  // 91: pstorage.meta.v1.Activity.io:type_name -> pstorage.meta.v1.IO
-	95,  // 92: pstorage.meta.v1.Activity.disk:type_name -> pstorage.meta.v1.DiskLoad
+	94,  // 91: pstorage.meta.v1.Activity.io:type_name -> pstorage.meta.v1.IO
+	96,  // 92: pstorage.meta.v1.Activity.disk:type_name -> pstorage.meta.v1.DiskLoad
 	33,  // 93: pstorage.meta.v1.StatusReply.servers:type_name -> pstorage.meta.v1.Server
-	108, // 94: pstorage.meta.v1.StatusReply.mds:type_name -> pstorage.meta.v1.Mds
+	109, // 94: pstorage.meta.v1.StatusReply.mds:type_name -> pstorage.meta.v1.Mds
 	195, // 95: pstorage.meta.v1.StatusReply.config:type_name -> pstorage.meta.v1.StatusReply.ConfigEntry
 	35,  // 96: pstorage.meta.v1.StatusReply.scrubbing:type_name -> pstorage.meta.v1.Scrubbing
-	107, // 97: pstorage.meta.v1.StatusReply.recovery:type_name -> pstorage.meta.v1.Recovery
-	106, // 98: pstorage.meta.v1.StatusReply.conditions:type_name -> pstorage.meta.v1.Condition
+	108, // 97: pstorage.meta.v1.StatusReply.recovery:type_name -> pstorage.meta.v1.Recovery
+	107, // 98: pstorage.meta.v1.StatusReply.conditions:type_name -> pstorage.meta.v1.Condition
 	2,   // 99: pstorage.meta.v1.StatusReply.health:type_name -> pstorage.meta.v1.Condition.Severity
-	61,  // 100: pstorage.meta.v1.StatusReply.allocatable:type_name -> pstorage.meta.v1.FileSpace
+	62,  // 100: pstorage.meta.v1.StatusReply.allocatable:type_name -> pstorage.meta.v1.FileSpace
 	32,  // 101: pstorage.meta.v1.StatusReply.protection:type_name -> pstorage.meta.v1.Protection
-	105, // 102: pstorage.meta.v1.StatusReply.networks:type_name -> pstorage.meta.v1.Network
-	93,  // 103: pstorage.meta.v1.StatusReply.io:type_name -> pstorage.meta.v1.IO
-	100, // 104: pstorage.meta.v1.StatusReply.in_use:type_name -> pstorage.meta.v1.ActiveClient
-	104, // 105: pstorage.meta.v1.StatusReply.states:type_name -> pstorage.meta.v1.ChunkStates
-	102, // 106: pstorage.meta.v1.StatusReply.replication:type_name -> pstorage.meta.v1.Replication
+	106, // 102: pstorage.meta.v1.StatusReply.networks:type_name -> pstorage.meta.v1.Network
+	94,  // 103: pstorage.meta.v1.StatusReply.io:type_name -> pstorage.meta.v1.IO
+	101, // 104: pstorage.meta.v1.StatusReply.in_use:type_name -> pstorage.meta.v1.ActiveClient
+	105, // 105: pstorage.meta.v1.StatusReply.states:type_name -> pstorage.meta.v1.ChunkStates
+	103, // 106: pstorage.meta.v1.StatusReply.replication:type_name -> pstorage.meta.v1.Replication
 	202, // 107: pstorage.meta.v1.StatusReply.disks:type_name -> pstorage.meta.v1.Disk
-	103, // 108: pstorage.meta.v1.StatusReply.rooms:type_name -> pstorage.meta.v1.Room
+	104, // 108: pstorage.meta.v1.StatusReply.rooms:type_name -> pstorage.meta.v1.Room
 	203, // 109: pstorage.meta.v1.StatusReply.events:type_name -> pstorage.meta.v1.Event
 	204, // 110: pstorage.meta.v1.StatusReply.license:type_name -> pstorage.meta.v1.License
-	98,  // 111: pstorage.meta.v1.StatusReply.growth:type_name -> pstorage.meta.v1.Growth
-	99,  // 112: pstorage.meta.v1.StatusReply.rebuild_space:type_name -> pstorage.meta.v1.RebuildSpace
+	99,  // 111: pstorage.meta.v1.StatusReply.growth:type_name -> pstorage.meta.v1.Growth
+	100, // 112: pstorage.meta.v1.StatusReply.rebuild_space:type_name -> pstorage.meta.v1.RebuildSpace
 	200, // 113: pstorage.meta.v1.StatusReply.packing:type_name -> pstorage.pack.v1.Status
-	93,  // 114: pstorage.meta.v1.ActiveClient.io:type_name -> pstorage.meta.v1.IO
-	101, // 115: pstorage.meta.v1.ActiveClient.volumes:type_name -> pstorage.meta.v1.ActiveVolume
-	93,  // 116: pstorage.meta.v1.ActiveVolume.io:type_name -> pstorage.meta.v1.IO
+	94,  // 114: pstorage.meta.v1.ActiveClient.io:type_name -> pstorage.meta.v1.IO
+	102, // 115: pstorage.meta.v1.ActiveClient.volumes:type_name -> pstorage.meta.v1.ActiveVolume
+	94,  // 116: pstorage.meta.v1.ActiveVolume.io:type_name -> pstorage.meta.v1.IO
 	2,   // 117: pstorage.meta.v1.Condition.severity:type_name -> pstorage.meta.v1.Condition.Severity
 	3,   // 118: pstorage.meta.v1.Mds.state:type_name -> pstorage.meta.v1.Mds.State
-	109, // 119: pstorage.meta.v1.Mds.load:type_name -> pstorage.meta.v1.MdsLoad
-	169, // 120: pstorage.meta.v1.MembersReply.last:type_name -> pstorage.meta.v1.Position
-	109, // 121: pstorage.meta.v1.PresentMdsRequest.load:type_name -> pstorage.meta.v1.MdsLoad
-	115, // 122: pstorage.meta.v1.PresentMdsRequest.disk:type_name -> pstorage.meta.v1.DiskSpace
-	119, // 123: pstorage.meta.v1.ListNodesReply.nodes:type_name -> pstorage.meta.v1.CertifiedNode
-	153, // 124: pstorage.meta.v1.RevokeNodeReply.servers:type_name -> pstorage.meta.v1.Removal
-	126, // 125: pstorage.meta.v1.ListTokensReply.tokens:type_name -> pstorage.meta.v1.JoinToken
-	135, // 126: pstorage.meta.v1.SetExportRequest.export:type_name -> pstorage.meta.v1.Export
-	142, // 127: pstorage.meta.v1.Claims.claims:type_name -> pstorage.meta.v1.Claim
-	135, // 128: pstorage.meta.v1.ListExportsReply.exports:type_name -> pstorage.meta.v1.Export
+	110, // 119: pstorage.meta.v1.Mds.load:type_name -> pstorage.meta.v1.MdsLoad
+	170, // 120: pstorage.meta.v1.MembersReply.last:type_name -> pstorage.meta.v1.Position
+	110, // 121: pstorage.meta.v1.PresentMdsRequest.load:type_name -> pstorage.meta.v1.MdsLoad
+	116, // 122: pstorage.meta.v1.PresentMdsRequest.disk:type_name -> pstorage.meta.v1.DiskSpace
+	120, // 123: pstorage.meta.v1.ListNodesReply.nodes:type_name -> pstorage.meta.v1.CertifiedNode
+	154, // 124: pstorage.meta.v1.RevokeNodeReply.servers:type_name -> pstorage.meta.v1.Removal
+	127, // 125: pstorage.meta.v1.ListTokensReply.tokens:type_name -> pstorage.meta.v1.JoinToken
+	136, // 126: pstorage.meta.v1.SetExportRequest.export:type_name -> pstorage.meta.v1.Export
+	143, // 127: pstorage.meta.v1.Claims.claims:type_name -> pstorage.meta.v1.Claim
+	136, // 128: pstorage.meta.v1.ListExportsReply.exports:type_name -> pstorage.meta.v1.Export
 	196, // 129: pstorage.meta.v1.SetConfigRequest.set:type_name -> pstorage.meta.v1.SetConfigRequest.SetEntry
 	197, // 130: pstorage.meta.v1.SetConfigReply.config:type_name -> pstorage.meta.v1.SetConfigReply.ConfigEntry
 	198, // 131: pstorage.meta.v1.SetConfigReply.notes:type_name -> pstorage.meta.v1.SetConfigReply.NotesEntry
 	32,  // 132: pstorage.meta.v1.CreateServerReply.protection:type_name -> pstorage.meta.v1.Protection
 	4,   // 133: pstorage.meta.v1.RemoveServersRequest.action:type_name -> pstorage.meta.v1.RemoveServersRequest.Action
-	153, // 134: pstorage.meta.v1.RemoveServersReply.servers:type_name -> pstorage.meta.v1.Removal
+	154, // 134: pstorage.meta.v1.RemoveServersReply.servers:type_name -> pstorage.meta.v1.Removal
 	1,   // 135: pstorage.meta.v1.Removal.state:type_name -> pstorage.meta.v1.Server.State
 	34,  // 136: pstorage.meta.v1.StartingRequest.replay:type_name -> pstorage.meta.v1.Replay
-	156, // 137: pstorage.meta.v1.StartingRequest.disk_fault:type_name -> pstorage.meta.v1.DiskFault
-	159, // 138: pstorage.meta.v1.FromServer.register:type_name -> pstorage.meta.v1.Register
-	161, // 139: pstorage.meta.v1.FromServer.inventory:type_name -> pstorage.meta.v1.InventoryPage
-	163, // 140: pstorage.meta.v1.FromServer.heartbeat:type_name -> pstorage.meta.v1.Heartbeat
-	186, // 141: pstorage.meta.v1.FromServer.result:type_name -> pstorage.meta.v1.Result
-	187, // 142: pstorage.meta.v1.FromServer.progress:type_name -> pstorage.meta.v1.Progress
-	166, // 143: pstorage.meta.v1.FromServer.bad_replicas:type_name -> pstorage.meta.v1.BadReplicas
-	164, // 144: pstorage.meta.v1.FromServer.scrubbed:type_name -> pstorage.meta.v1.Scrubbed
-	158, // 145: pstorage.meta.v1.FromServer.question:type_name -> pstorage.meta.v1.Question
-	160, // 146: pstorage.meta.v1.Register.generation:type_name -> pstorage.meta.v1.Generation
-	162, // 147: pstorage.meta.v1.InventoryPage.replicas:type_name -> pstorage.meta.v1.Replica
+	157, // 137: pstorage.meta.v1.StartingRequest.disk_fault:type_name -> pstorage.meta.v1.DiskFault
+	160, // 138: pstorage.meta.v1.FromServer.register:type_name -> pstorage.meta.v1.Register
+	162, // 139: pstorage.meta.v1.FromServer.inventory:type_name -> pstorage.meta.v1.InventoryPage
+	164, // 140: pstorage.meta.v1.FromServer.heartbeat:type_name -> pstorage.meta.v1.Heartbeat
+	187, // 141: pstorage.meta.v1.FromServer.result:type_name -> pstorage.meta.v1.Result
+	188, // 142: pstorage.meta.v1.FromServer.progress:type_name -> pstorage.meta.v1.Progress
+	167, // 143: pstorage.meta.v1.FromServer.bad_replicas:type_name -> pstorage.meta.v1.BadReplicas
+	165, // 144: pstorage.meta.v1.FromServer.scrubbed:type_name -> pstorage.meta.v1.Scrubbed
+	159, // 145: pstorage.meta.v1.FromServer.question:type_name -> pstorage.meta.v1.Question
+	161, // 146: pstorage.meta.v1.Register.generation:type_name -> pstorage.meta.v1.Generation
+	163, // 147: pstorage.meta.v1.InventoryPage.replicas:type_name -> pstorage.meta.v1.Replica
 	205, // 148: pstorage.meta.v1.InventoryPage.files:type_name -> pstorage.meta.v1.FileRecord
 	206, // 149: pstorage.meta.v1.Replica.pack:type_name -> pstorage.pack.v1.Identity
-	94,  // 150: pstorage.meta.v1.Heartbeat.activity:type_name -> pstorage.meta.v1.Activity
-	171, // 151: pstorage.meta.v1.Heartbeat.starved:type_name -> pstorage.meta.v1.ChunkAt
+	95,  // 150: pstorage.meta.v1.Heartbeat.activity:type_name -> pstorage.meta.v1.Activity
+	172, // 151: pstorage.meta.v1.Heartbeat.starved:type_name -> pstorage.meta.v1.ChunkAt
 	35,  // 152: pstorage.meta.v1.Scrubbed.total:type_name -> pstorage.meta.v1.Scrubbing
-	165, // 153: pstorage.meta.v1.Scrubbed.files:type_name -> pstorage.meta.v1.FileDates
-	170, // 154: pstorage.meta.v1.ToServer.admission:type_name -> pstorage.meta.v1.Admission
-	172, // 155: pstorage.meta.v1.ToServer.command:type_name -> pstorage.meta.v1.Command
-	168, // 156: pstorage.meta.v1.ToServer.duplicate:type_name -> pstorage.meta.v1.Duplicate
+	166, // 153: pstorage.meta.v1.Scrubbed.files:type_name -> pstorage.meta.v1.FileDates
+	171, // 154: pstorage.meta.v1.ToServer.admission:type_name -> pstorage.meta.v1.Admission
+	173, // 155: pstorage.meta.v1.ToServer.command:type_name -> pstorage.meta.v1.Command
+	169, // 156: pstorage.meta.v1.ToServer.duplicate:type_name -> pstorage.meta.v1.Duplicate
 	32,  // 157: pstorage.meta.v1.ToServer.protection:type_name -> pstorage.meta.v1.Protection
-	169, // 158: pstorage.meta.v1.ToServer.committed:type_name -> pstorage.meta.v1.Position
-	171, // 159: pstorage.meta.v1.Admission.members:type_name -> pstorage.meta.v1.ChunkAt
-	171, // 160: pstorage.meta.v1.Admission.stale:type_name -> pstorage.meta.v1.ChunkAt
-	171, // 161: pstorage.meta.v1.Admission.unknown:type_name -> pstorage.meta.v1.ChunkAt
-	173, // 162: pstorage.meta.v1.Command.prepare:type_name -> pstorage.meta.v1.Prepare
-	175, // 163: pstorage.meta.v1.Command.bump_versions:type_name -> pstorage.meta.v1.BumpVersions
-	176, // 164: pstorage.meta.v1.Command.demote:type_name -> pstorage.meta.v1.Demote
-	177, // 165: pstorage.meta.v1.Command.remove:type_name -> pstorage.meta.v1.Remove
-	178, // 166: pstorage.meta.v1.Command.pull:type_name -> pstorage.meta.v1.Pull
-	181, // 167: pstorage.meta.v1.Command.clear_unverified:type_name -> pstorage.meta.v1.ClearUnverified
-	179, // 168: pstorage.meta.v1.Command.cancel:type_name -> pstorage.meta.v1.CancelPull
-	180, // 169: pstorage.meta.v1.Command.promote:type_name -> pstorage.meta.v1.Promote
-	183, // 170: pstorage.meta.v1.Command.verify:type_name -> pstorage.meta.v1.Verify
-	184, // 171: pstorage.meta.v1.Command.mend:type_name -> pstorage.meta.v1.Mend
+	170, // 158: pstorage.meta.v1.ToServer.committed:type_name -> pstorage.meta.v1.Position
+	172, // 159: pstorage.meta.v1.Admission.members:type_name -> pstorage.meta.v1.ChunkAt
+	172, // 160: pstorage.meta.v1.Admission.stale:type_name -> pstorage.meta.v1.ChunkAt
+	172, // 161: pstorage.meta.v1.Admission.unknown:type_name -> pstorage.meta.v1.ChunkAt
+	174, // 162: pstorage.meta.v1.Command.prepare:type_name -> pstorage.meta.v1.Prepare
+	176, // 163: pstorage.meta.v1.Command.bump_versions:type_name -> pstorage.meta.v1.BumpVersions
+	177, // 164: pstorage.meta.v1.Command.demote:type_name -> pstorage.meta.v1.Demote
+	178, // 165: pstorage.meta.v1.Command.remove:type_name -> pstorage.meta.v1.Remove
+	179, // 166: pstorage.meta.v1.Command.pull:type_name -> pstorage.meta.v1.Pull
+	182, // 167: pstorage.meta.v1.Command.clear_unverified:type_name -> pstorage.meta.v1.ClearUnverified
+	180, // 168: pstorage.meta.v1.Command.cancel:type_name -> pstorage.meta.v1.CancelPull
+	181, // 169: pstorage.meta.v1.Command.promote:type_name -> pstorage.meta.v1.Promote
+	184, // 170: pstorage.meta.v1.Command.verify:type_name -> pstorage.meta.v1.Verify
+	185, // 171: pstorage.meta.v1.Command.mend:type_name -> pstorage.meta.v1.Mend
 	207, // 172: pstorage.meta.v1.Command.examine:type_name -> pstorage.scrub.v1.Examine
 	208, // 173: pstorage.meta.v1.Command.rewrite:type_name -> pstorage.scrub.v1.Rewrite
-	185, // 174: pstorage.meta.v1.Command.merge:type_name -> pstorage.meta.v1.Merge
-	182, // 175: pstorage.meta.v1.Command.allow_flush:type_name -> pstorage.meta.v1.AllowFlush
+	186, // 174: pstorage.meta.v1.Command.merge:type_name -> pstorage.meta.v1.Merge
+	183, // 175: pstorage.meta.v1.Command.allow_flush:type_name -> pstorage.meta.v1.AllowFlush
 	209, // 176: pstorage.meta.v1.Command.pack:type_name -> pstorage.pack.v1.Order
-	173, // 177: pstorage.meta.v1.Command.prepare_lost:type_name -> pstorage.meta.v1.Prepare
-	174, // 178: pstorage.meta.v1.Prepare.chunks:type_name -> pstorage.meta.v1.PrepareChunk
-	171, // 179: pstorage.meta.v1.BumpVersions.chunks:type_name -> pstorage.meta.v1.ChunkAt
-	171, // 180: pstorage.meta.v1.Demote.chunks:type_name -> pstorage.meta.v1.ChunkAt
-	171, // 181: pstorage.meta.v1.Remove.chunks:type_name -> pstorage.meta.v1.ChunkAt
-	171, // 182: pstorage.meta.v1.Pull.chunk:type_name -> pstorage.meta.v1.ChunkAt
+	174, // 177: pstorage.meta.v1.Command.prepare_lost:type_name -> pstorage.meta.v1.Prepare
+	175, // 178: pstorage.meta.v1.Prepare.chunks:type_name -> pstorage.meta.v1.PrepareChunk
+	172, // 179: pstorage.meta.v1.BumpVersions.chunks:type_name -> pstorage.meta.v1.ChunkAt
+	172, // 180: pstorage.meta.v1.Demote.chunks:type_name -> pstorage.meta.v1.ChunkAt
+	172, // 181: pstorage.meta.v1.Remove.chunks:type_name -> pstorage.meta.v1.ChunkAt
+	172, // 182: pstorage.meta.v1.Pull.chunk:type_name -> pstorage.meta.v1.ChunkAt
 	206, // 183: pstorage.meta.v1.Pull.packs:type_name -> pstorage.pack.v1.Identity
-	171, // 184: pstorage.meta.v1.CancelPull.chunk:type_name -> pstorage.meta.v1.ChunkAt
-	171, // 185: pstorage.meta.v1.Promote.chunks:type_name -> pstorage.meta.v1.ChunkAt
-	171, // 186: pstorage.meta.v1.ClearUnverified.chunk:type_name -> pstorage.meta.v1.ChunkAt
-	171, // 187: pstorage.meta.v1.AllowFlush.lost:type_name -> pstorage.meta.v1.ChunkAt
-	171, // 188: pstorage.meta.v1.AllowFlush.intact:type_name -> pstorage.meta.v1.ChunkAt
-	171, // 189: pstorage.meta.v1.Verify.chunks:type_name -> pstorage.meta.v1.ChunkAt
-	171, // 190: pstorage.meta.v1.Mend.chunk:type_name -> pstorage.meta.v1.ChunkAt
+	172, // 184: pstorage.meta.v1.CancelPull.chunk:type_name -> pstorage.meta.v1.ChunkAt
+	172, // 185: pstorage.meta.v1.Promote.chunks:type_name -> pstorage.meta.v1.ChunkAt
+	172, // 186: pstorage.meta.v1.ClearUnverified.chunk:type_name -> pstorage.meta.v1.ChunkAt
+	172, // 187: pstorage.meta.v1.AllowFlush.lost:type_name -> pstorage.meta.v1.ChunkAt
+	172, // 188: pstorage.meta.v1.AllowFlush.intact:type_name -> pstorage.meta.v1.ChunkAt
+	172, // 189: pstorage.meta.v1.Verify.chunks:type_name -> pstorage.meta.v1.ChunkAt
+	172, // 190: pstorage.meta.v1.Mend.chunk:type_name -> pstorage.meta.v1.ChunkAt
 	210, // 191: pstorage.meta.v1.Result.examined:type_name -> pstorage.scrub.v1.Examined
 	211, // 192: pstorage.meta.v1.Result.pack:type_name -> pstorage.pack.v1.Outcome
 	16,  // 193: pstorage.meta.v1.Meta.Create:input_type -> pstorage.meta.v1.CreateRequest
@@ -16627,59 +16690,59 @@ var file_meta_metapb_meta_proto_depIdxs = []int32{
 	26,  // 199: pstorage.meta.v1.Meta.Resize:input_type -> pstorage.meta.v1.ResizeRequest
 	28,  // 200: pstorage.meta.v1.Meta.Open:input_type -> pstorage.meta.v1.OpenRequest
 	37,  // 201: pstorage.meta.v1.Meta.Renew:input_type -> pstorage.meta.v1.RenewRequest
-	39,  // 202: pstorage.meta.v1.Meta.Settled:input_type -> pstorage.meta.v1.SettledRequest
-	41,  // 203: pstorage.meta.v1.Meta.CloseFile:input_type -> pstorage.meta.v1.CloseFileRequest
-	43,  // 204: pstorage.meta.v1.Meta.SetLength:input_type -> pstorage.meta.v1.SetLengthRequest
-	44,  // 205: pstorage.meta.v1.Meta.ReadContent:input_type -> pstorage.meta.v1.ReadContentRequest
-	47,  // 206: pstorage.meta.v1.Meta.GetChunks:input_type -> pstorage.meta.v1.GetChunksRequest
+	40,  // 202: pstorage.meta.v1.Meta.Settled:input_type -> pstorage.meta.v1.SettledRequest
+	42,  // 203: pstorage.meta.v1.Meta.CloseFile:input_type -> pstorage.meta.v1.CloseFileRequest
+	44,  // 204: pstorage.meta.v1.Meta.SetLength:input_type -> pstorage.meta.v1.SetLengthRequest
+	45,  // 205: pstorage.meta.v1.Meta.ReadContent:input_type -> pstorage.meta.v1.ReadContentRequest
+	48,  // 206: pstorage.meta.v1.Meta.GetChunks:input_type -> pstorage.meta.v1.GetChunksRequest
 	212, // 207: pstorage.meta.v1.Meta.GetPack:input_type -> pstorage.pack.v1.GetPackRequest
 	213, // 208: pstorage.meta.v1.Meta.RecoverPacked:input_type -> pstorage.pack.v1.RecoverRequest
-	49,  // 209: pstorage.meta.v1.Meta.Allocate:input_type -> pstorage.meta.v1.AllocateRequest
-	51,  // 210: pstorage.meta.v1.Meta.Drop:input_type -> pstorage.meta.v1.DropRequest
-	53,  // 211: pstorage.meta.v1.Meta.Space:input_type -> pstorage.meta.v1.SpaceRequest
-	64,  // 212: pstorage.meta.v1.Meta.Snapshot:input_type -> pstorage.meta.v1.SnapshotRequest
-	67,  // 213: pstorage.meta.v1.Meta.ListSnapshots:input_type -> pstorage.meta.v1.ListSnapshotsRequest
-	70,  // 214: pstorage.meta.v1.Meta.DeleteSnapshot:input_type -> pstorage.meta.v1.DeleteSnapshotRequest
-	72,  // 215: pstorage.meta.v1.Meta.ProtectSnapshot:input_type -> pstorage.meta.v1.ProtectSnapshotRequest
-	74,  // 216: pstorage.meta.v1.Meta.OpenSnapshot:input_type -> pstorage.meta.v1.OpenSnapshotRequest
-	77,  // 217: pstorage.meta.v1.Meta.Clone:input_type -> pstorage.meta.v1.CloneRequest
-	77,  // 218: pstorage.meta.v1.Meta.CloneVolume:input_type -> pstorage.meta.v1.CloneRequest
-	78,  // 219: pstorage.meta.v1.Meta.SwitchSnapshot:input_type -> pstorage.meta.v1.SwitchSnapshotRequest
-	79,  // 220: pstorage.meta.v1.Meta.Flatten:input_type -> pstorage.meta.v1.FlattenRequest
-	80,  // 221: pstorage.meta.v1.Meta.Flattened:input_type -> pstorage.meta.v1.FlattenedRequest
-	82,  // 222: pstorage.meta.v1.Meta.ListPending:input_type -> pstorage.meta.v1.ListPendingRequest
+	50,  // 209: pstorage.meta.v1.Meta.Allocate:input_type -> pstorage.meta.v1.AllocateRequest
+	52,  // 210: pstorage.meta.v1.Meta.Drop:input_type -> pstorage.meta.v1.DropRequest
+	54,  // 211: pstorage.meta.v1.Meta.Space:input_type -> pstorage.meta.v1.SpaceRequest
+	65,  // 212: pstorage.meta.v1.Meta.Snapshot:input_type -> pstorage.meta.v1.SnapshotRequest
+	68,  // 213: pstorage.meta.v1.Meta.ListSnapshots:input_type -> pstorage.meta.v1.ListSnapshotsRequest
+	71,  // 214: pstorage.meta.v1.Meta.DeleteSnapshot:input_type -> pstorage.meta.v1.DeleteSnapshotRequest
+	73,  // 215: pstorage.meta.v1.Meta.ProtectSnapshot:input_type -> pstorage.meta.v1.ProtectSnapshotRequest
+	75,  // 216: pstorage.meta.v1.Meta.OpenSnapshot:input_type -> pstorage.meta.v1.OpenSnapshotRequest
+	78,  // 217: pstorage.meta.v1.Meta.Clone:input_type -> pstorage.meta.v1.CloneRequest
+	78,  // 218: pstorage.meta.v1.Meta.CloneVolume:input_type -> pstorage.meta.v1.CloneRequest
+	79,  // 219: pstorage.meta.v1.Meta.SwitchSnapshot:input_type -> pstorage.meta.v1.SwitchSnapshotRequest
+	80,  // 220: pstorage.meta.v1.Meta.Flatten:input_type -> pstorage.meta.v1.FlattenRequest
+	81,  // 221: pstorage.meta.v1.Meta.Flattened:input_type -> pstorage.meta.v1.FlattenedRequest
+	83,  // 222: pstorage.meta.v1.Meta.ListPending:input_type -> pstorage.meta.v1.ListPendingRequest
 	15,  // 223: pstorage.meta.v1.Meta.SetIncoming:input_type -> pstorage.meta.v1.SetIncomingRequest
 	12,  // 224: pstorage.meta.v1.Meta.SetSchedule:input_type -> pstorage.meta.v1.SetScheduleRequest
 	14,  // 225: pstorage.meta.v1.Meta.SetQuota:input_type -> pstorage.meta.v1.SetQuotaRequest
-	87,  // 226: pstorage.meta.v1.Meta.Orders:input_type -> pstorage.meta.v1.OrdersRequest
-	89,  // 227: pstorage.meta.v1.Meta.Hold:input_type -> pstorage.meta.v1.HoldRequest
-	91,  // 228: pstorage.meta.v1.Meta.SnapshotFlushed:input_type -> pstorage.meta.v1.SnapshotFlushedRequest
-	96,  // 229: pstorage.meta.v1.Meta.Status:input_type -> pstorage.meta.v1.StatusRequest
-	136, // 230: pstorage.meta.v1.Meta.SetExport:input_type -> pstorage.meta.v1.SetExportRequest
-	137, // 231: pstorage.meta.v1.Meta.DeleteExport:input_type -> pstorage.meta.v1.DeleteExportRequest
-	145, // 232: pstorage.meta.v1.Meta.ListExports:input_type -> pstorage.meta.v1.ListExportsRequest
-	139, // 233: pstorage.meta.v1.Meta.BindNbdClient:input_type -> pstorage.meta.v1.NbdBinding
-	139, // 234: pstorage.meta.v1.Meta.UnbindNbdClient:input_type -> pstorage.meta.v1.NbdBinding
-	139, // 235: pstorage.meta.v1.Meta.UnblockNbdClient:input_type -> pstorage.meta.v1.NbdBinding
-	141, // 236: pstorage.meta.v1.Meta.ListClaims:input_type -> pstorage.meta.v1.ListClaimsRequest
-	143, // 237: pstorage.meta.v1.Meta.ClearClaims:input_type -> pstorage.meta.v1.Claims
-	147, // 238: pstorage.meta.v1.Meta.SetConfig:input_type -> pstorage.meta.v1.SetConfigRequest
-	149, // 239: pstorage.meta.v1.Meta.CreateServer:input_type -> pstorage.meta.v1.CreateServerRequest
-	110, // 240: pstorage.meta.v1.Meta.Members:input_type -> pstorage.meta.v1.MembersRequest
-	112, // 241: pstorage.meta.v1.Meta.JoinMds:input_type -> pstorage.meta.v1.JoinMdsRequest
-	114, // 242: pstorage.meta.v1.Meta.PresentMds:input_type -> pstorage.meta.v1.PresentMdsRequest
-	133, // 243: pstorage.meta.v1.Meta.RemoveMds:input_type -> pstorage.meta.v1.RemoveMdsRequest
-	117, // 244: pstorage.meta.v1.Meta.ListNodes:input_type -> pstorage.meta.v1.ListNodesRequest
-	120, // 245: pstorage.meta.v1.Meta.RevokeNode:input_type -> pstorage.meta.v1.RevokeNodeRequest
-	122, // 246: pstorage.meta.v1.Meta.CreateToken:input_type -> pstorage.meta.v1.CreateTokenRequest
-	124, // 247: pstorage.meta.v1.Meta.ListTokens:input_type -> pstorage.meta.v1.ListTokensRequest
-	127, // 248: pstorage.meta.v1.Meta.RevokeToken:input_type -> pstorage.meta.v1.RevokeTokenRequest
-	131, // 249: pstorage.meta.v1.Meta.RotateAuthority:input_type -> pstorage.meta.v1.RotateAuthorityRequest
-	129, // 250: pstorage.meta.v1.Meta.SetProtection:input_type -> pstorage.meta.v1.SetProtectionRequest
-	151, // 251: pstorage.meta.v1.Meta.RemoveServers:input_type -> pstorage.meta.v1.RemoveServersRequest
-	157, // 252: pstorage.meta.v1.ChunkServers.Attach:input_type -> pstorage.meta.v1.FromServer
+	88,  // 226: pstorage.meta.v1.Meta.Orders:input_type -> pstorage.meta.v1.OrdersRequest
+	90,  // 227: pstorage.meta.v1.Meta.Hold:input_type -> pstorage.meta.v1.HoldRequest
+	92,  // 228: pstorage.meta.v1.Meta.SnapshotFlushed:input_type -> pstorage.meta.v1.SnapshotFlushedRequest
+	97,  // 229: pstorage.meta.v1.Meta.Status:input_type -> pstorage.meta.v1.StatusRequest
+	137, // 230: pstorage.meta.v1.Meta.SetExport:input_type -> pstorage.meta.v1.SetExportRequest
+	138, // 231: pstorage.meta.v1.Meta.DeleteExport:input_type -> pstorage.meta.v1.DeleteExportRequest
+	146, // 232: pstorage.meta.v1.Meta.ListExports:input_type -> pstorage.meta.v1.ListExportsRequest
+	140, // 233: pstorage.meta.v1.Meta.BindNbdClient:input_type -> pstorage.meta.v1.NbdBinding
+	140, // 234: pstorage.meta.v1.Meta.UnbindNbdClient:input_type -> pstorage.meta.v1.NbdBinding
+	140, // 235: pstorage.meta.v1.Meta.UnblockNbdClient:input_type -> pstorage.meta.v1.NbdBinding
+	142, // 236: pstorage.meta.v1.Meta.ListClaims:input_type -> pstorage.meta.v1.ListClaimsRequest
+	144, // 237: pstorage.meta.v1.Meta.ClearClaims:input_type -> pstorage.meta.v1.Claims
+	148, // 238: pstorage.meta.v1.Meta.SetConfig:input_type -> pstorage.meta.v1.SetConfigRequest
+	150, // 239: pstorage.meta.v1.Meta.CreateServer:input_type -> pstorage.meta.v1.CreateServerRequest
+	111, // 240: pstorage.meta.v1.Meta.Members:input_type -> pstorage.meta.v1.MembersRequest
+	113, // 241: pstorage.meta.v1.Meta.JoinMds:input_type -> pstorage.meta.v1.JoinMdsRequest
+	115, // 242: pstorage.meta.v1.Meta.PresentMds:input_type -> pstorage.meta.v1.PresentMdsRequest
+	134, // 243: pstorage.meta.v1.Meta.RemoveMds:input_type -> pstorage.meta.v1.RemoveMdsRequest
+	118, // 244: pstorage.meta.v1.Meta.ListNodes:input_type -> pstorage.meta.v1.ListNodesRequest
+	121, // 245: pstorage.meta.v1.Meta.RevokeNode:input_type -> pstorage.meta.v1.RevokeNodeRequest
+	123, // 246: pstorage.meta.v1.Meta.CreateToken:input_type -> pstorage.meta.v1.CreateTokenRequest
+	125, // 247: pstorage.meta.v1.Meta.ListTokens:input_type -> pstorage.meta.v1.ListTokensRequest
+	128, // 248: pstorage.meta.v1.Meta.RevokeToken:input_type -> pstorage.meta.v1.RevokeTokenRequest
+	132, // 249: pstorage.meta.v1.Meta.RotateAuthority:input_type -> pstorage.meta.v1.RotateAuthorityRequest
+	130, // 250: pstorage.meta.v1.Meta.SetProtection:input_type -> pstorage.meta.v1.SetProtectionRequest
+	152, // 251: pstorage.meta.v1.Meta.RemoveServers:input_type -> pstorage.meta.v1.RemoveServersRequest
+	158, // 252: pstorage.meta.v1.ChunkServers.Attach:input_type -> pstorage.meta.v1.FromServer
 	212, // 253: pstorage.meta.v1.ChunkServers.LocatePack:input_type -> pstorage.pack.v1.GetPackRequest
-	154, // 254: pstorage.meta.v1.ChunkServers.Starting:input_type -> pstorage.meta.v1.StartingRequest
+	155, // 254: pstorage.meta.v1.ChunkServers.Starting:input_type -> pstorage.meta.v1.StartingRequest
 	7,   // 255: pstorage.meta.v1.Meta.Create:output_type -> pstorage.meta.v1.FileInfo
 	21,  // 256: pstorage.meta.v1.Meta.Remove:output_type -> pstorage.meta.v1.RemoveReply
 	23,  // 257: pstorage.meta.v1.Meta.List:output_type -> pstorage.meta.v1.ListReply
@@ -16688,60 +16751,60 @@ var file_meta_metapb_meta_proto_depIdxs = []int32{
 	18,  // 260: pstorage.meta.v1.Meta.SetLabels:output_type -> pstorage.meta.v1.SetLabelsReply
 	7,   // 261: pstorage.meta.v1.Meta.Resize:output_type -> pstorage.meta.v1.FileInfo
 	31,  // 262: pstorage.meta.v1.Meta.Open:output_type -> pstorage.meta.v1.OpenReply
-	38,  // 263: pstorage.meta.v1.Meta.Renew:output_type -> pstorage.meta.v1.RenewReply
-	40,  // 264: pstorage.meta.v1.Meta.Settled:output_type -> pstorage.meta.v1.SettledReply
-	42,  // 265: pstorage.meta.v1.Meta.CloseFile:output_type -> pstorage.meta.v1.CloseFileReply
+	39,  // 263: pstorage.meta.v1.Meta.Renew:output_type -> pstorage.meta.v1.RenewReply
+	41,  // 264: pstorage.meta.v1.Meta.Settled:output_type -> pstorage.meta.v1.SettledReply
+	43,  // 265: pstorage.meta.v1.Meta.CloseFile:output_type -> pstorage.meta.v1.CloseFileReply
 	7,   // 266: pstorage.meta.v1.Meta.SetLength:output_type -> pstorage.meta.v1.FileInfo
-	45,  // 267: pstorage.meta.v1.Meta.ReadContent:output_type -> pstorage.meta.v1.ReadContentReply
-	48,  // 268: pstorage.meta.v1.Meta.GetChunks:output_type -> pstorage.meta.v1.GetChunksReply
+	46,  // 267: pstorage.meta.v1.Meta.ReadContent:output_type -> pstorage.meta.v1.ReadContentReply
+	49,  // 268: pstorage.meta.v1.Meta.GetChunks:output_type -> pstorage.meta.v1.GetChunksReply
 	214, // 269: pstorage.meta.v1.Meta.GetPack:output_type -> pstorage.pack.v1.Located
 	7,   // 270: pstorage.meta.v1.Meta.RecoverPacked:output_type -> pstorage.meta.v1.FileInfo
-	50,  // 271: pstorage.meta.v1.Meta.Allocate:output_type -> pstorage.meta.v1.AllocateReply
-	52,  // 272: pstorage.meta.v1.Meta.Drop:output_type -> pstorage.meta.v1.DropReply
-	54,  // 273: pstorage.meta.v1.Meta.Space:output_type -> pstorage.meta.v1.SpaceReply
-	66,  // 274: pstorage.meta.v1.Meta.Snapshot:output_type -> pstorage.meta.v1.SnapshotReply
-	68,  // 275: pstorage.meta.v1.Meta.ListSnapshots:output_type -> pstorage.meta.v1.ListSnapshotsReply
-	71,  // 276: pstorage.meta.v1.Meta.DeleteSnapshot:output_type -> pstorage.meta.v1.DeleteSnapshotReply
-	73,  // 277: pstorage.meta.v1.Meta.ProtectSnapshot:output_type -> pstorage.meta.v1.ProtectSnapshotReply
-	75,  // 278: pstorage.meta.v1.Meta.OpenSnapshot:output_type -> pstorage.meta.v1.OpenSnapshotReply
+	51,  // 271: pstorage.meta.v1.Meta.Allocate:output_type -> pstorage.meta.v1.AllocateReply
+	53,  // 272: pstorage.meta.v1.Meta.Drop:output_type -> pstorage.meta.v1.DropReply
+	55,  // 273: pstorage.meta.v1.Meta.Space:output_type -> pstorage.meta.v1.SpaceReply
+	67,  // 274: pstorage.meta.v1.Meta.Snapshot:output_type -> pstorage.meta.v1.SnapshotReply
+	69,  // 275: pstorage.meta.v1.Meta.ListSnapshots:output_type -> pstorage.meta.v1.ListSnapshotsReply
+	72,  // 276: pstorage.meta.v1.Meta.DeleteSnapshot:output_type -> pstorage.meta.v1.DeleteSnapshotReply
+	74,  // 277: pstorage.meta.v1.Meta.ProtectSnapshot:output_type -> pstorage.meta.v1.ProtectSnapshotReply
+	76,  // 278: pstorage.meta.v1.Meta.OpenSnapshot:output_type -> pstorage.meta.v1.OpenSnapshotReply
 	7,   // 279: pstorage.meta.v1.Meta.Clone:output_type -> pstorage.meta.v1.FileInfo
 	7,   // 280: pstorage.meta.v1.Meta.CloneVolume:output_type -> pstorage.meta.v1.FileInfo
 	7,   // 281: pstorage.meta.v1.Meta.SwitchSnapshot:output_type -> pstorage.meta.v1.FileInfo
 	7,   // 282: pstorage.meta.v1.Meta.Flatten:output_type -> pstorage.meta.v1.FileInfo
-	81,  // 283: pstorage.meta.v1.Meta.Flattened:output_type -> pstorage.meta.v1.FlattenedReply
-	83,  // 284: pstorage.meta.v1.Meta.ListPending:output_type -> pstorage.meta.v1.ListPendingReply
+	82,  // 283: pstorage.meta.v1.Meta.Flattened:output_type -> pstorage.meta.v1.FlattenedReply
+	84,  // 284: pstorage.meta.v1.Meta.ListPending:output_type -> pstorage.meta.v1.ListPendingReply
 	7,   // 285: pstorage.meta.v1.Meta.SetIncoming:output_type -> pstorage.meta.v1.FileInfo
 	7,   // 286: pstorage.meta.v1.Meta.SetSchedule:output_type -> pstorage.meta.v1.FileInfo
 	7,   // 287: pstorage.meta.v1.Meta.SetQuota:output_type -> pstorage.meta.v1.FileInfo
-	88,  // 288: pstorage.meta.v1.Meta.Orders:output_type -> pstorage.meta.v1.Order
-	90,  // 289: pstorage.meta.v1.Meta.Hold:output_type -> pstorage.meta.v1.HoldReply
-	92,  // 290: pstorage.meta.v1.Meta.SnapshotFlushed:output_type -> pstorage.meta.v1.SnapshotFlushedReply
-	97,  // 291: pstorage.meta.v1.Meta.Status:output_type -> pstorage.meta.v1.StatusReply
-	135, // 292: pstorage.meta.v1.Meta.SetExport:output_type -> pstorage.meta.v1.Export
-	138, // 293: pstorage.meta.v1.Meta.DeleteExport:output_type -> pstorage.meta.v1.DeleteExportReply
-	146, // 294: pstorage.meta.v1.Meta.ListExports:output_type -> pstorage.meta.v1.ListExportsReply
-	140, // 295: pstorage.meta.v1.Meta.BindNbdClient:output_type -> pstorage.meta.v1.BindNbdClientReply
-	144, // 296: pstorage.meta.v1.Meta.UnbindNbdClient:output_type -> pstorage.meta.v1.UnbindNbdClientReply
-	144, // 297: pstorage.meta.v1.Meta.UnblockNbdClient:output_type -> pstorage.meta.v1.UnbindNbdClientReply
-	143, // 298: pstorage.meta.v1.Meta.ListClaims:output_type -> pstorage.meta.v1.Claims
-	144, // 299: pstorage.meta.v1.Meta.ClearClaims:output_type -> pstorage.meta.v1.UnbindNbdClientReply
-	148, // 300: pstorage.meta.v1.Meta.SetConfig:output_type -> pstorage.meta.v1.SetConfigReply
-	150, // 301: pstorage.meta.v1.Meta.CreateServer:output_type -> pstorage.meta.v1.CreateServerReply
-	111, // 302: pstorage.meta.v1.Meta.Members:output_type -> pstorage.meta.v1.MembersReply
-	113, // 303: pstorage.meta.v1.Meta.JoinMds:output_type -> pstorage.meta.v1.JoinMdsReply
-	116, // 304: pstorage.meta.v1.Meta.PresentMds:output_type -> pstorage.meta.v1.PresentMdsReply
-	134, // 305: pstorage.meta.v1.Meta.RemoveMds:output_type -> pstorage.meta.v1.RemoveMdsReply
-	118, // 306: pstorage.meta.v1.Meta.ListNodes:output_type -> pstorage.meta.v1.ListNodesReply
-	121, // 307: pstorage.meta.v1.Meta.RevokeNode:output_type -> pstorage.meta.v1.RevokeNodeReply
-	123, // 308: pstorage.meta.v1.Meta.CreateToken:output_type -> pstorage.meta.v1.CreateTokenReply
-	125, // 309: pstorage.meta.v1.Meta.ListTokens:output_type -> pstorage.meta.v1.ListTokensReply
-	128, // 310: pstorage.meta.v1.Meta.RevokeToken:output_type -> pstorage.meta.v1.RevokeTokenReply
-	132, // 311: pstorage.meta.v1.Meta.RotateAuthority:output_type -> pstorage.meta.v1.RotateAuthorityReply
-	130, // 312: pstorage.meta.v1.Meta.SetProtection:output_type -> pstorage.meta.v1.SetProtectionReply
-	152, // 313: pstorage.meta.v1.Meta.RemoveServers:output_type -> pstorage.meta.v1.RemoveServersReply
-	167, // 314: pstorage.meta.v1.ChunkServers.Attach:output_type -> pstorage.meta.v1.ToServer
+	89,  // 288: pstorage.meta.v1.Meta.Orders:output_type -> pstorage.meta.v1.Order
+	91,  // 289: pstorage.meta.v1.Meta.Hold:output_type -> pstorage.meta.v1.HoldReply
+	93,  // 290: pstorage.meta.v1.Meta.SnapshotFlushed:output_type -> pstorage.meta.v1.SnapshotFlushedReply
+	98,  // 291: pstorage.meta.v1.Meta.Status:output_type -> pstorage.meta.v1.StatusReply
+	136, // 292: pstorage.meta.v1.Meta.SetExport:output_type -> pstorage.meta.v1.Export
+	139, // 293: pstorage.meta.v1.Meta.DeleteExport:output_type -> pstorage.meta.v1.DeleteExportReply
+	147, // 294: pstorage.meta.v1.Meta.ListExports:output_type -> pstorage.meta.v1.ListExportsReply
+	141, // 295: pstorage.meta.v1.Meta.BindNbdClient:output_type -> pstorage.meta.v1.BindNbdClientReply
+	145, // 296: pstorage.meta.v1.Meta.UnbindNbdClient:output_type -> pstorage.meta.v1.UnbindNbdClientReply
+	145, // 297: pstorage.meta.v1.Meta.UnblockNbdClient:output_type -> pstorage.meta.v1.UnbindNbdClientReply
+	144, // 298: pstorage.meta.v1.Meta.ListClaims:output_type -> pstorage.meta.v1.Claims
+	145, // 299: pstorage.meta.v1.Meta.ClearClaims:output_type -> pstorage.meta.v1.UnbindNbdClientReply
+	149, // 300: pstorage.meta.v1.Meta.SetConfig:output_type -> pstorage.meta.v1.SetConfigReply
+	151, // 301: pstorage.meta.v1.Meta.CreateServer:output_type -> pstorage.meta.v1.CreateServerReply
+	112, // 302: pstorage.meta.v1.Meta.Members:output_type -> pstorage.meta.v1.MembersReply
+	114, // 303: pstorage.meta.v1.Meta.JoinMds:output_type -> pstorage.meta.v1.JoinMdsReply
+	117, // 304: pstorage.meta.v1.Meta.PresentMds:output_type -> pstorage.meta.v1.PresentMdsReply
+	135, // 305: pstorage.meta.v1.Meta.RemoveMds:output_type -> pstorage.meta.v1.RemoveMdsReply
+	119, // 306: pstorage.meta.v1.Meta.ListNodes:output_type -> pstorage.meta.v1.ListNodesReply
+	122, // 307: pstorage.meta.v1.Meta.RevokeNode:output_type -> pstorage.meta.v1.RevokeNodeReply
+	124, // 308: pstorage.meta.v1.Meta.CreateToken:output_type -> pstorage.meta.v1.CreateTokenReply
+	126, // 309: pstorage.meta.v1.Meta.ListTokens:output_type -> pstorage.meta.v1.ListTokensReply
+	129, // 310: pstorage.meta.v1.Meta.RevokeToken:output_type -> pstorage.meta.v1.RevokeTokenReply
+	133, // 311: pstorage.meta.v1.Meta.RotateAuthority:output_type -> pstorage.meta.v1.RotateAuthorityReply
+	131, // 312: pstorage.meta.v1.Meta.SetProtection:output_type -> pstorage.meta.v1.SetProtectionReply
+	153, // 313: pstorage.meta.v1.Meta.RemoveServers:output_type -> pstorage.meta.v1.RemoveServersReply
+	168, // 314: pstorage.meta.v1.ChunkServers.Attach:output_type -> pstorage.meta.v1.ToServer
 	214, // 315: pstorage.meta.v1.ChunkServers.LocatePack:output_type -> pstorage.pack.v1.Located
-	155, // 316: pstorage.meta.v1.ChunkServers.Starting:output_type -> pstorage.meta.v1.StartingReply
+	156, // 316: pstorage.meta.v1.ChunkServers.Starting:output_type -> pstorage.meta.v1.StartingReply
 	255, // [255:317] is the sub-list for method output_type
 	193, // [193:255] is the sub-list for method input_type
 	193, // [193:193] is the sub-list for extension type_name
@@ -16763,10 +16826,10 @@ func file_meta_metapb_meta_proto_init() {
 	file_meta_metapb_meta_proto_msgTypes[23].OneofWrappers = []any{}
 	file_meta_metapb_meta_proto_msgTypes[31].OneofWrappers = []any{}
 	file_meta_metapb_meta_proto_msgTypes[32].OneofWrappers = []any{}
-	file_meta_metapb_meta_proto_msgTypes[84].OneofWrappers = []any{}
-	file_meta_metapb_meta_proto_msgTypes[98].OneofWrappers = []any{}
-	file_meta_metapb_meta_proto_msgTypes[124].OneofWrappers = []any{}
-	file_meta_metapb_meta_proto_msgTypes[152].OneofWrappers = []any{
+	file_meta_metapb_meta_proto_msgTypes[85].OneofWrappers = []any{}
+	file_meta_metapb_meta_proto_msgTypes[99].OneofWrappers = []any{}
+	file_meta_metapb_meta_proto_msgTypes[125].OneofWrappers = []any{}
+	file_meta_metapb_meta_proto_msgTypes[153].OneofWrappers = []any{
 		(*FromServer_Register)(nil),
 		(*FromServer_Inventory)(nil),
 		(*FromServer_Heartbeat)(nil),
@@ -16776,13 +16839,13 @@ func file_meta_metapb_meta_proto_init() {
 		(*FromServer_Scrubbed)(nil),
 		(*FromServer_Question)(nil),
 	}
-	file_meta_metapb_meta_proto_msgTypes[154].OneofWrappers = []any{}
-	file_meta_metapb_meta_proto_msgTypes[162].OneofWrappers = []any{
+	file_meta_metapb_meta_proto_msgTypes[155].OneofWrappers = []any{}
+	file_meta_metapb_meta_proto_msgTypes[163].OneofWrappers = []any{
 		(*ToServer_Admission)(nil),
 		(*ToServer_Command)(nil),
 		(*ToServer_Duplicate)(nil),
 	}
-	file_meta_metapb_meta_proto_msgTypes[167].OneofWrappers = []any{
+	file_meta_metapb_meta_proto_msgTypes[168].OneofWrappers = []any{
 		(*Command_Prepare)(nil),
 		(*Command_BumpVersions)(nil),
 		(*Command_Demote)(nil),

@@ -1,30 +1,35 @@
 package recovery_test
 
 import (
+	"strings"
 	"testing"
 	"time"
 
 	"pstorage/meta/metapb"
 )
 
-// report renews the lease each second for some time, and names servers as unreachable.
+// report renews the lease each second for some time, and names servers as unreachable since the
+// first such report.
 func (c *scene) report(t *testing.T, during time.Duration, which ...int) {
 	t.Helper()
-	unreachable := map[uint32]string{}
-	for _, i := range which {
-		unreachable[c.s[i].ID] = c.Servers()[i].Address
+	if c.cut.IsZero() {
+		c.cut = time.Now()
 	}
-	c.renew(t, during, unreachable)
+	for end := time.Now().Add(during); time.Now().Before(end); time.Sleep(time.Second) {
+		var paths []*metapb.BrokenPath
+		for _, i := range which {
+			paths = append(paths, &metapb.BrokenPath{Server: c.s[i].ID, Address: c.Servers()[i].Address, AgeMs: time.Since(c.cut).Milliseconds()})
+		}
+		c.renew(t, paths...)
+	}
 }
 
-func (c *scene) renew(t *testing.T, during time.Duration, unreachable map[uint32]string) {
+func (c *scene) renew(t *testing.T, paths ...*metapb.BrokenPath) {
 	t.Helper()
-	for end := time.Now().Add(during); time.Now().Before(end); time.Sleep(time.Second) {
-		_, err := c.Leader().Renew(t.Context(), &metapb.RenewRequest{Client: c.v.ID,
-			Held: []*metapb.Held{{File: c.v.File, Epoch: c.v.Epoch}}, Unreachable: unreachable})
-		if err != nil {
-			t.Fatal(err)
-		}
+	_, err := c.Leader().Renew(t.Context(), &metapb.RenewRequest{Client: c.v.ID,
+		Held: []*metapb.Held{{File: c.v.File, Epoch: c.v.Epoch}}, Unreachable: paths})
+	if err != nil {
+		t.Fatal(err)
 	}
 }
 
@@ -75,7 +80,7 @@ func TestAResyncWaitsForThePathAcrossAChangeOfLeader(t *testing.T) {
 		if n := c.pullCount(2) + c.pullCount(3); n > 0 {
 			t.Errorf("%d rebuilds began", n)
 		}
-		if st := c.status(t); !has(st, "chunk-server-unanswering") {
+		if st := c.status(t); !has(st, "chunk-server-unanswering") || !strings.Contains(st.String(), "which the front end cannot reach") {
 			t.Errorf("the conditions are %v", st.Conditions)
 		}
 		c.report(t, 2*time.Second)
@@ -105,9 +110,8 @@ func TestAReportEndsWithItsClientOrTheServersAddress(t *testing.T) {
 	play(t, func(t *testing.T, c *scene) {
 		c.report(t, time.Second, 2)
 		c.drop(t, 2)
-		if c.renew(t, 3*time.Second, map[uint32]string{c.s[2].ID: "earlier:2512"}); !c.whole(0, 1, 2) {
-			t.Error("a failure to reach an earlier address has prevented the resync")
-		}
+		c.renew(t, &metapb.BrokenPath{Server: c.s[2].ID, Address: "earlier:2512"})
+		c.Within(3*time.Second, "a failure at an earlier address prevents no resync", func() bool { return c.whole(0, 1, 2) })
 		c.report(t, time.Second, 2)
 		c.drop(t, 2)
 		c.Within(10*time.Second, "the last report has expired", func() bool { return c.whole(0, 1, 2) })
@@ -124,6 +128,38 @@ func TestNewChunksAvoidServersThatTheHolderCannotReach(t *testing.T) {
 		c.report(t, time.Second, 1, 2)
 		if _, err := c.v.TryAllocate(chunks + 2); err != nil {
 			t.Errorf("with too few reachable servers: %v", err)
+		}
+	})
+}
+
+// The report can reach a new leader before or after the chunk servers do.
+func TestANewLeaderRebalancesOntoNoUnreachableServerAndReportsIt(t *testing.T) {
+	for _, delay := range []time.Duration{0, time.Second} {
+		play(t, func(t *testing.T, c *scene) {
+			c.Config("mds.wd.rebalance", "0")
+			c.add(1)
+			c.report(t, time.Minute, 3)
+			c.Config("mds.wd.rebalance", "1")
+			c.Lead()
+			time.Sleep(delay)
+			c.report(t, time.Second, 3)
+			if st := c.status(t); !has(st, "chunk-server-unanswering") {
+				t.Errorf("after a second, the conditions are %v", st.Conditions)
+			}
+			if c.report(t, time.Minute, 3); c.pullCount(3) > 0 {
+				t.Errorf("with a report after %v, a replica has moved to the unreachable server", delay)
+			}
+		})
+	}
+}
+
+func TestTheTimeForWhichAServerWasDownIsNoFaultOfThePath(t *testing.T) {
+	play(t, func(t *testing.T, c *scene) {
+		c.s[2].Stop()
+		c.report(t, time.Minute, 2)
+		c.s[2].Start()
+		if c.report(t, 2*time.Second, 2); has(c.status(t), "chunk-server-unanswering") {
+			t.Error("the client had no time to reconnect")
 		}
 	})
 }

@@ -144,6 +144,10 @@ func (b *balancer) try(k fsm.ChunkKey, c *fsm.Chunk, typical float64) {
 	if len(c.Insync) != int(f.Policy.Norm) || slices.ContainsFunc(c.Insync, b.fleet.Leaving) {
 		return
 	}
+	if b.sessions.Paths.Pending(f.Node.Holder.GetId()) {
+		b.found = true // so that another lap follows soon
+		return
+	}
 	// The replicas of a packed chunk take almost no space, and a move would abort a conversion.
 	if len(b.view.Packs().Of(k)) > 0 || b.leader.Converting(k) {
 		return

@@ -27,6 +27,8 @@ type scene struct {
 	*metatest.Cluster
 	s []*metatest.Server
 	v *metatest.Volume
+
+	cut time.Time // when the holder first reported a broken path
 }
 
 func (c *scene) ids(which ...int) (out []uint32) {

@@ -25,11 +25,16 @@ func recordedDowntime(s *fsmpb.Server) time.Duration {
 // InheritDowntimes continues the timers of earlier leaders. It must be called before any other use
 // of the registry.
 func (r *Registry) InheritDowntimes(v *fsm.View) error {
-	r.inherited = map[uint32]time.Duration{}
+	r.inherited, r.processes = map[uint32]time.Duration{}, map[uint32]uint64{}
 	for _, s := range v.Servers() {
-		r.inherited[s.Id] = recordedDowntime(s)
+		r.inherited[s.Id], r.processes[s.Id] = recordedDowntime(s), s.Incarnation
 	}
 	return nil
+}
+
+// upBeforeTerm reports whether a session only continues one with the previous leader.
+func (r *Registry) upBeforeTerm(s *Session) bool {
+	return r.processes[s.ID] == s.Incarnation && r.inherited[s.ID] == 0 && s.created.Before(r.attachBy())
 }
 
 // DownSince returns since when a server has been down; zero if it is up. The time under earlier

@@ -30,7 +30,7 @@ type Paths struct {
 	reports map[string]pathReport // by client ID
 }
 
-// BrokenPaths maps the servers that a client cannot reach to the time of its first report.
+// BrokenPaths maps the servers that a client cannot reach to the time when that began.
 type BrokenPaths map[uint32]time.Time
 
 // Has reports whether the path to a server is broken.
@@ -52,36 +52,48 @@ func (b BrokenPaths) Split(all []placement.Candidate) (reachable, unreachable []
 }
 
 type pathReport struct {
-	host   string
-	at     time.Time
-	broken BrokenPaths // never modified
+	host  string
+	at    time.Time
+	paths []*metapb.BrokenPath
 }
 
 func (r pathReport) expired() bool { return time.Since(r.at) > reportLifetime }
 
-// Report replaces a client's earlier report. It ignores servers that are down or have another
-// address now, because the client learns a new address only together with a replica.
-func (p *Paths) Report(client *metapb.Client, unreachable map[uint32]string) {
-	id, now := string(client.GetId()), time.Now()
-	before, broken := p.Broken(client.GetId()), BrokenPaths{}
-	for server, address := range unreachable {
-		if s := p.registry.Get(server); s != nil && s.Address == address {
-			if broken[server] = now; before[server].After(s.created) {
-				broken[server] = before[server]
-			}
-		}
-	}
+// Report replaces a client's earlier report.
+func (p *Paths) Report(client *metapb.Client, paths []*metapb.BrokenPath) {
+	id := string(client.GetId())
 	p.mu.Lock()
-	_, known := p.reports[id]
-	if len(broken) > 0 || p.collecting() {
-		p.reports[id] = pathReport{client.GetHost(), now, broken}
+	before, known := p.reports[id]
+	if len(paths) > 0 || p.collecting() {
+		p.reports[id] = pathReport{client.GetHost(), time.Now(), paths}
 	} else {
 		delete(p.reports, id)
 	}
 	p.mu.Unlock()
-	if len(broken) < len(before) || !known && p.collecting() {
+	if len(paths) < len(before.paths) || !known && p.collecting() {
 		p.registry.changed()
 	}
+}
+
+// resolve returns the paths of a report that lead to servers which are up. It omits a server that
+// has another address now, because the client learns that only together with a replica. The time
+// for which a server was down does not count.
+func (p *Paths) resolve(r pathReport) (broken BrokenPaths) {
+	for _, path := range r.paths {
+		s := p.registry.Get(path.Server)
+		if s == nil || s.Address != path.Address || r.expired() {
+			continue
+		}
+		since := r.at.Add(-time.Duration(path.AgeMs) * time.Millisecond)
+		if since.Before(s.created) && !p.registry.upBeforeTerm(s) {
+			since = s.created
+		}
+		if broken == nil {
+			broken = BrokenPaths{}
+		}
+		broken[path.Server] = since
+	}
+	return broken
 }
 
 func (p *Paths) collecting() bool { return time.Since(p.registry.started) < firstReports }
@@ -94,14 +106,12 @@ func (p *Paths) Pending(client []byte) bool {
 	return !known && len(client) > 0 && p.collecting()
 }
 
-// Broken returns the broken paths of a client. The caller must not modify them.
+// Broken returns the broken paths of a client.
 func (p *Paths) Broken(client []byte) BrokenPaths {
 	p.mu.Lock()
-	defer p.mu.Unlock()
-	if r := p.reports[string(client)]; !r.expired() {
-		return r.broken
-	}
-	return nil
+	r := p.reports[string(client)]
+	p.mu.Unlock()
+	return p.resolve(r)
 }
 
 // Lasting returns, by the host of a client, the servers that it has not reached for some seconds.
@@ -113,8 +123,8 @@ func (p *Paths) Lasting() map[string]BrokenPaths {
 	p.mu.Unlock()
 	byHost := map[string]BrokenPaths{}
 	for _, r := range reports {
-		for server, since := range r.broken {
-			if r.at.Sub(since) < lastingOutage || p.registry.Get(server) == nil {
+		for server, since := range p.resolve(r) {
+			if r.at.Sub(since) < lastingOutage {
 				continue
 			}
 			if byHost[r.host] == nil {

@@ -98,6 +98,7 @@ type Registry struct {
 	pendingReplicas *pendingReplicas
 	inventoryTurns  chan struct{}
 	inherited       map[uint32]time.Duration // downtime under earlier leaders; never changed
+	processes       map[uint32]uint64        // incarnations at the start of the term; never changed
 	changed         func()                   // called when a server came, went, or has something to resolve
 	hasSpared       atomic.Bool              // some session has had spared replicas
 
