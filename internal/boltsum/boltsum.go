@@ -107,12 +107,14 @@ func Open(path string, o Options) (*DB, error) {
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return nil, err
 	}
+	o.Bolt.Logger = newScanGuard()
 	db, err := bolt.Open(path, 0o600, &o.Bolt)
 	if err != nil {
 		return nil, err
 	}
 	if !found.sealed && !o.Bolt.ReadOnly {
-		if err := spare.Update(db, o.Spare, func(tx *bolt.Tx) error { return putSeal(tx, found.sum) }); err != nil {
+		addSeal := func(tx *bolt.Tx) error { return putSeal(tx, found.sum) }
+		if err := guarded(func() error { return spare.Update(db, o.Spare, addSeal) }); err != nil {
 			return nil, errors.Join(err, db.Close())
 		}
 	}

@@ -23,11 +23,25 @@ const step = 128 << 10
 // Update is db.Update that may use the space of the file name in the database's directory. It can
 // call change several times.
 func Update(db *bolt.DB, name string, change func(*bolt.Tx) error) error {
-	err := db.Update(change)
+	err := update(db, change)
 	for size := int64(step); NoSpace(err) && release(filepath.Join(filepath.Dir(db.Path()), name), size); size *= 2 {
-		err = db.Update(change)
+		err = update(db, change)
 	}
 	return err
+}
+
+// update is db.Update, except that a panic causes no scan of the database. bbolt scans it in a new
+// goroutine, where a second unreadable page would end the process.
+func update(db *bolt.DB, change func(*bolt.Tx) error) error {
+	tx, err := db.Begin(true)
+	if err != nil {
+		return err
+	}
+	defer func() { _ = tx.Rollback() }() // fails only if the transaction has ended
+	if err := change(tx); err != nil {
+		return err
+	}
+	return tx.Commit()
 }
 
 // release shrinks a file by up to size bytes, and reports whether it could.
