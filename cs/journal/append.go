@@ -86,10 +86,7 @@ func (j *Journal) write(end uint64, sync bool) error {
 		j.mu.Unlock()
 		return err
 	}
-	if err := j.copyEntries(); err != nil {
-		j.mu.Unlock()
-		return j.fail("write", err)
-	}
+	sync = sync && len(j.unsynced) == 0 // entries need the header too
 	records, head := j.pending, j.head
 	begun := int(head.Off % page) // bytes of the last page, which the next write repeats
 	j.pending, j.spare = append(j.spare[:0], records[len(records)-begun:]...), records
@@ -115,10 +112,17 @@ func (j *Journal) write(end uint64, sync bool) error {
 // synced notes a sync of all records with numbers below end. The caller holds syncing.
 func (j *Journal) synced(end uint64) {
 	j.syncs.Add(1)
-	j.durable.Store(end)
+	j.setDurable(end)
 	if j.opts.Synced != nil {
 		j.opts.Synced()
 	}
+}
+
+func (j *Journal) setDurable(end uint64) {
+	j.mu.Lock()
+	defer j.mu.Unlock()
+	j.unsynced = slices.DeleteFunc(j.unsynced, func(e Entry) bool { return e.Seq < end })
+	j.durable.Store(end)
 }
 
 // put writes bytes to the ring, and continues at its beginning when it reaches the end.
@@ -150,7 +154,11 @@ func (j *Journal) Sync() error {
 		return err
 	}
 	covers := j.written.Load()
-	if err := j.f.Sync(); err != nil {
+	if len(j.unsyncedBetween(0, covers)) > 0 {
+		if err := j.writeHeader(j.header.start); err != nil {
+			return err
+		}
+	} else if err := j.f.Sync(); err != nil {
 		return j.fail("sync", err)
 	}
 	j.synced(covers)

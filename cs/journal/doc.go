@@ -11,7 +11,8 @@
 //	8192     ring, a multiple of 4096 bytes, written in full when the journal is made
 //
 // A header is written to one slot, synced, and then written to the other with the next generation.
-// The valid one with the higher generation counts. Confirm writes only one slot.
+// The valid one with the higher generation counts. Only a change of the first record needs both
+// slots.
 //
 //	 0  [8] magic "PSJOURN\n"
 //	 8  u32 format version
@@ -21,8 +22,9 @@
 //	40  u64 generation
 //	48  u64 where the first record that counts begins: bytes since the run began; modulo the ring's size it is the place in the ring
 //	56  u64 that record's number
-//	64  u32 CRC32C of bytes 0 to 63
-//	68      zeros
+//	64  u32 CRC32C of bytes 0 to 63 and the entries
+//	68 [24] per entry that the header repeats, up to 167: u64 number, u64 file id, u32 index, u32 layer
+//	        zeros
 //
 // A record begins at a multiple of 512 and may go on at the ring's beginning:
 //
@@ -37,15 +39,16 @@
 //	44  u32 blocks
 //	48  u32 code: 0 or 1 of package chunk, of all blocks, and that is all; 3: all are lost (chunk.Lost);
 //	        4: each block has a sum, a tag and data; 2 (version 1): the same without tags;
-//	        5: an Entry, with 0 blocks; in a copy, "first block" is its distance in records from the original
+//	        5: an Entry, with 0 blocks
 //	52      zeros
 //	64  u32 per block: its sum
 //	   [16] per block: its tag, the AES-GMAC of its data with the id as the key and a nonce of zeros
 //	        zeros, to a multiple of 512
 //	        data of the blocks, each of which must match its sum and its tag
 //
-// Each entry is repeated in a later page of the same write, so one damaged page cannot hide it.
-// Entries need no new version, because releases before 0.6 refuse a store that may have any.
+// The sync that makes an entry durable includes a header that repeats it, and later headers confirm
+// it. So damage to the end of the ring cannot hide an entry. Entries need no new version, because
+// releases before 0.6 refuse a store that may have any.
 //
 // The upper 20 bits of a record's number are its run, the lower 44 count the records of the run.
 // Each time the journal is opened, a new run begins with an empty ring. Old data in the ring never

@@ -2,6 +2,7 @@ package journal
 
 import (
 	"cmp"
+	"math"
 	"slices"
 
 	"pstorage/cs/chunk"
@@ -14,59 +15,43 @@ type Entry struct {
 	Seq   uint64 // the number of its record
 }
 
-// roomForCopy is the most space that the copy of an entry takes, with the padding before it.
-const roomForCopy = page
-
 func (r *Record) isEntry() bool { return r.Blocks == 0 }
 
-// AppendEntry adds an entry, and reports whether it could: it does not wait for space. Sync makes
-// the entry durable. appended runs before any later record is appended or sealed, and must neither
-// block nor use the journal.
+// AppendEntry adds an entry, and reports whether it could: it waits neither for space in the ring
+// nor for space in the header. A sync makes it durable. appended runs before any later record is
+// appended or sealed, and must neither block nor use the journal.
 func (j *Journal) AppendEntry(id chunk.ID, layer uint32, appended func(Entry)) bool {
-	if !j.take(RoomForCode+roomForCopy, j.capacity()) {
+	if !j.take(RoomForCode, j.capacity()) {
 		return false
 	}
 	defer j.Release(RoomForCode)
 	j.mu.Lock()
 	defer j.mu.Unlock()
 	r := Record{ID: id, Layer: layer, Code: entryCode}
-	if j.err != nil || j.append(&r) != nil {
-		j.Release(roomForCopy)
+	if j.err != nil || len(j.unsynced) == maxListed || j.append(&r) != nil {
 		return false
 	}
 	e := Entry{id, layer, r.Seq}
-	j.uncopied = append(j.uncopied, e)
+	j.unsynced = append(j.unsynced, e)
 	appended(e)
 	return true
 }
 
-// copyEntries repeats the pending entries in a later page. Files change as soon as an entry is
-// durable, and until a later record confirms that, a damaged entry looks like a torn tail. The
-// caller holds mu.
-func (j *Journal) copyEntries() error {
-	entries := j.uncopied
-	if len(entries) == 0 {
-		return nil
-	}
-	defer j.Release(int64(len(entries)) * roomForCopy)
-	j.uncopied = entries[:0]
-	padding := int(-j.head.Off % page / unit) // further copies serve as padding
-	for i := range padding + len(entries) {
-		e := entries[i%len(entries)]
-		if err := j.append(&Record{ID: e.ID, Layer: e.Layer, First: uint32(j.head.Seq - e.Seq), Code: entryCode}); err != nil {
-			return err
-		}
-	}
-	return nil
+// unsyncedBetween returns the entries in a range of numbers that are not known to be durable.
+func (j *Journal) unsyncedBetween(from, to uint64) []Entry {
+	j.mu.Lock()
+	defer j.mu.Unlock()
+	return slices.DeleteFunc(slices.Clone(j.unsynced), func(e Entry) bool { return e.Seq < from || e.Seq >= to })
 }
 
-// Entries returns the entries from a record's number on, in order. It is a Replay, and includes the
-// entries among the Remnants, which may have been durable. With an error, it returns those read so
-// far.
+// Entries returns the entries from a record's number on, in order. It is a Replay, and includes
+// those in the header and among the Remnants, which may have been durable. With an error, it
+// returns those read so far.
 func (j *Journal) Entries(from uint64, progress func() error) (all []Entry, err error) {
+	all = j.unsyncedBetween(from, math.MaxUint64)
 	note := func(r *Record) error {
-		if seq := r.Seq - uint64(r.First); r.isEntry() && seq >= from {
-			all = append(all, Entry{r.ID, r.Layer, seq})
+		if r.isEntry() && r.Seq >= from {
+			all = append(all, Entry{r.ID, r.Layer, r.Seq})
 		}
 		return progress()
 	}

@@ -2,6 +2,7 @@ package journal
 
 import (
 	"bytes"
+	"errors"
 	"os"
 	"path/filepath"
 	"slices"
@@ -32,15 +33,19 @@ func wantEntries(t *testing.T, j *Journal, from uint64, want []Entry) {
 
 func TestEntriesKeepTheirFormat(t *testing.T) {
 	j, _ := withEntries(t, disktest.NewMem(1))
-	got := make([]byte, unit)
-	must(t, j.get(got, unit+uint64(RoomFor(1))))
-	golden := filepath.Join("testdata", "entry.record")
-	if *update {
-		must(t, os.WriteFile(golden, got, 0o644))
-	}
-	want, err := os.ReadFile(golden)
-	if must(t, err); !bytes.Equal(got, want) {
-		t.Error("an entry differs from the golden file")
+	record, head := make([]byte, unit), make([]byte, unit)
+	must(t, j.get(record, unit+uint64(RoomFor(1))))
+	_, err := j.f.ReadAt(head, j.header.slot())
+	must(t, err)
+	for name, got := range map[string][]byte{"entry.record": record, "entries.header": head} {
+		golden := filepath.Join("testdata", name)
+		if *update {
+			must(t, os.WriteFile(golden, got, 0o644))
+		}
+		want, err := os.ReadFile(golden)
+		if must(t, err); !bytes.Equal(got, want) {
+			t.Errorf("%s differs from the golden file", name)
+		}
 	}
 }
 
@@ -55,40 +60,110 @@ func TestEntriesAreReadApartFromBlocks(t *testing.T) {
 	}
 }
 
+// afterPowerCut opens the journal without anything that was not synced, such as a confirmation.
+func afterPowerCut(t *testing.T, m *disktest.Mem) *Journal {
+	m.Forgets(true)
+	m.Restart(true)
+	return opened(t, m, 2, Options{})
+}
+
 func TestAnEntryBehindADamagedRecordCounts(t *testing.T) {
 	m := disktest.NewMem(1)
-	j, entries := withEntries(t, m)
+	_, entries := withEntries(t, m)
+	j := afterPowerCut(t, m)
 	must(t, j.put([]byte("damage"), 2*unit))
 	wantEntries(t, opened(t, m, 2, Options{}), 0, entries)
 }
 
+// appendEntries appends up to n entries, and returns those that the journal took.
+func appendEntries(j *Journal, n int) (entries []Entry) {
+	for i := range n {
+		j.AppendEntry(chunk.ID{File: 7, Index: uint32(i)}, 0, func(e Entry) { entries = append(entries, e) })
+	}
+	return entries
+}
+
 func TestNoDamagedPageHidesAnUnconfirmedEntry(t *testing.T) {
 	for _, n := range []int{1, 2, 7, 8, 9, 20} {
-		for off, end := uint64(0), uint64(page); off < end; off += page {
+		for off := int64(0); off < ringOffset+int64(n)*unit; off += page {
 			m := disktest.NewMem(1)
 			j := begun(t, m, Options{})
-			var entries []Entry
-			for i := range n {
-				j.AppendEntry(chunk.ID{File: 7, Index: uint32(i)}, 0, func(e Entry) { entries = append(entries, e) })
-			}
+			entries := appendEntries(j, n)
 			must(t, j.Sync())
-			end = j.Head().Off
-			must(t, j.put(make([]byte, page), off))
+			_, err := afterPowerCut(t, m).f.WriteAt(make([]byte, page), off)
+			must(t, err)
 			wantEntries(t, opened(t, m, 2, Options{}), 0, entries)
 		}
 	}
 }
 
+func TestAnErasedEntryIsNoticed(t *testing.T) {
+	for name, makeDurable := range map[string]func(*Journal) error{
+		"by a sync":                 (*Journal).Sync,
+		"by a sync after a write":   func(j *Journal) error { return errors.Join(j.WriteOut(), j.Sync()) },
+		"by a checkpoint":           func(j *Journal) error { return errors.Join(j.Free(j.header.start), j.Sync()) },
+		"and a write to it as well": func(j *Journal) error { return errors.Join(j.Sync(), j.Append(sample(1, 1)), j.Sync()) },
+	} {
+		t.Run("made durable "+name, func(t *testing.T) {
+			for _, direct := range []bool{false, true} {
+				m := disktest.NewMem(1)
+				m.DirectWrites(direct)
+				j := begun(t, m, Options{})
+				entries := appendEntries(j, 30)
+				must(t, makeDurable(j))
+				must(t, afterPowerCut(t, m).put(make([]byte, testRing), 0))
+				for range 2 { // an interrupted start keeps the evidence
+					j = opened(t, m, 2, Options{})
+					if wantEntries(t, j, 0, entries); !j.Torn() {
+						t.Error("the journal does not count as torn")
+					}
+					must(t, j.Replayed(j.header.start))
+				}
+			}
+		})
+	}
+}
+
+func TestAnEntryThatLeavesTheHeaderIsConfirmed(t *testing.T) {
+	m := disktest.NewMem(1)
+	j := begun(t, m, Options{})
+	for range 2 {
+		appendEntries(j, 1)
+		must(t, j.Sync())
+	}
+	must(t, afterPowerCut(t, m).put(make([]byte, testRing), 0))
+	_, err := opened(t, m, 2, Options{}).Entries(0, func() error { return nil })
+	wantErr(t, err, ErrDamaged)
+}
+
+func TestEntriesTakeOneSyncAndLeaveAWholeJournal(t *testing.T) {
+	m := disktest.NewMem(1)
+	j := begun(t, m, Options{})
+	entries := appendEntries(j, 3)
+	must(t, errors.Join(j.Sync(), j.Sync()))
+	if syncs := j.Stats().Syncs; syncs != 1 {
+		t.Errorf("%d syncs, want one", syncs)
+	}
+	j = afterPowerCut(t, m)
+	if wantEntries(t, j, 0, entries); j.Torn() {
+		t.Error("the journal counts as torn")
+	}
+}
+
 func TestAnEntryDoesNotWaitForSpace(t *testing.T) {
-	j := begun(t, disktest.NewMem(1), Options{})
-	appended := int64(0)
-	for j.AppendEntry(chunk.ID{File: 7}, 0, func(Entry) { appended++ }) && appended <= testRing {
-	}
-	if appended != j.capacity()/(unit+roomForCopy) {
-		t.Errorf("%d entries fit into %d bytes", appended, j.capacity())
-	}
-	must(t, j.Sync())
-	if taken, used := j.taken.Load(), j.Stats().Used; taken != used {
-		t.Errorf("%d bytes are taken, and %d used", taken, used)
+	for ring, want := range map[int64]int{minRing: (minRing - page) / unit, 1 << 20: maxListed} {
+		m := disktest.NewMem(1)
+		must(t, Create(m, "ssd/j", testID, ring, 1))
+		j := opened(t, m, 1, Options{})
+		must(t, j.Begin())
+		entries := appendEntries(j, 1000)
+		if len(entries) != want {
+			t.Errorf("a ring of %d bytes takes %d entries, want %d", ring, len(entries), want)
+		}
+		must(t, j.Sync())
+		if taken, used := j.taken.Load(), j.Stats().Used; taken != used {
+			t.Errorf("%d bytes are taken, and %d used", taken, used)
+		}
+		wantEntries(t, afterPowerCut(t, m), 0, entries)
 	}
 }

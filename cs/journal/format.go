@@ -23,11 +23,14 @@ const (
 	runShift   = 44
 
 	headerMagic  = "PSJOURN\n"
-	headerUsed   = 68
+	headerFixed  = 68
+	listedSize   = 24
 	recordMagic  = 0x524a5350 // "PSJR"
 	recordFixed  = 64
 	recordUnused = 52
 
+	// maxListed is how many entries a header can repeat.
+	maxListed = (page - headerFixed) / listedSize
 	// maxBlocks bounds the blocks with data of one record.
 	maxBlocks = 256
 	// withData in the code field says that each block has a sum and data. Only version 1 writes it.
@@ -62,7 +65,7 @@ var errNoRecord = fmt.Errorf("%w: record not found", ErrFormat)
 
 var castagnoli = crc32.MakeTable(crc32.Castagnoli)
 
-func (h header) encode() []byte {
+func (h header) encode(listed ...Entry) []byte {
 	p := make([]byte, page)
 	copy(p, headerMagic)
 	binary.LittleEndian.PutUint32(p[8:], Version)
@@ -72,20 +75,42 @@ func (h header) encode() []byte {
 	binary.LittleEndian.PutUint64(p[40:], h.generation)
 	binary.LittleEndian.PutUint64(p[48:], h.start.Off)
 	binary.LittleEndian.PutUint64(p[56:], h.start.Seq)
-	binary.LittleEndian.PutUint32(p[64:], crc32.Checksum(p[:64], castagnoli))
+	for i, e := range listed {
+		slot := p[headerFixed+i*listedSize:]
+		binary.LittleEndian.PutUint64(slot, e.Seq)
+		binary.LittleEndian.PutUint64(slot[8:], e.ID.File)
+		binary.LittleEndian.PutUint32(slot[16:], e.ID.Index)
+		binary.LittleEndian.PutUint32(slot[20:], e.Layer)
+	}
+	binary.LittleEndian.PutUint32(p[64:], headerSum(p, headerFixed+len(listed)*listedSize))
 	return p
+}
+
+// headerSum is the checksum of a header that uses so many bytes.
+func headerSum(p []byte, used int) uint32 {
+	return crc32.Update(crc32.Checksum(p[:64], castagnoli), castagnoli, p[headerFixed:used])
+}
+
+// decodeListed returns the entries that a header repeats. No entry has the number 0.
+func decodeListed(p []byte) (listed []Entry) {
+	le := binary.LittleEndian
+	for p = p[headerFixed:page]; len(p) >= listedSize && le.Uint64(p) != 0; p = p[listedSize:] {
+		listed = append(listed, Entry{chunk.ID{File: le.Uint64(p[8:]), Index: le.Uint32(p[16:])}, le.Uint32(p[20:]), le.Uint64(p)})
+	}
+	return listed
 }
 
 func decodeHeader(p []byte) (h header, err error) {
 	if len(p) < page || string(p[:8]) != headerMagic {
 		return h, fmt.Errorf("%w: header not found", ErrFormat)
 	}
+	used := headerFixed + len(decodeListed(p))*listedSize
 	switch version := binary.LittleEndian.Uint32(p[8:]); {
-	case crc32.Checksum(p[:64], castagnoli) != binary.LittleEndian.Uint32(p[64:]):
+	case headerSum(p, used) != binary.LittleEndian.Uint32(p[64:]):
 		return h, fmt.Errorf("%w: header checksum mismatch", ErrFormat)
 	case version < 1 || version > Version:
 		return h, fmt.Errorf("%w: unsupported version %d", ErrFormat, version)
-	case !allZero(p[headerUsed:page]):
+	case !allZero(p[used:page]):
 		return h, fmt.Errorf("%w: reserved header bytes are not zero", ErrFormat)
 	}
 	copy(h.id[:], p[16:])

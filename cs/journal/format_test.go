@@ -107,6 +107,7 @@ func TestDamagedBytesAreRefused(t *testing.T) {
 
 func FuzzHeader(f *testing.F) {
 	f.Add(header{id: testID, size: testRing, generation: 3, start: Position{512, 1 << runShift}}.encode())
+	f.Add(header{id: testID, size: testRing, generation: 3}.encode(Entry{chunk.ID{File: 7, Index: 2}, 3, 1 << runShift}))
 	f.Fuzz(func(t *testing.T, p []byte) {
 		h, err := decodeHeader(p)
 		if err != nil {
@@ -115,7 +116,7 @@ func FuzzHeader(f *testing.F) {
 			}
 			return
 		}
-		if p[8] == Version && !bytes.Equal(h.encode(), p[:page]) {
+		if p[8] == Version && !bytes.Equal(h.encode(decodeListed(p)...), p[:page]) {
 			t.Fatal("a header that decodes is not what encoding gives")
 		}
 	})

@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
+	"math"
 	"path"
 	"sync"
 	"sync/atomic"
@@ -54,7 +55,7 @@ type Journal struct {
 	opts   Options
 
 	remnants []Record // found by Replay
-	debris   bool     // Replay has found a part of a record without a valid head
+	debris   bool     // Replay has found another trace of a record that it could not show
 
 	syncing sync.Mutex
 	header  header        // guarded by syncing
@@ -74,7 +75,7 @@ type Journal struct {
 	head       Position // of the next record
 	tail       uint64   // where the space in use begins
 	pending    []byte   // the ring up to head, from the beginning of the first page that is not written completely
-	uncopied   []Entry  // the entries among those records
+	unsynced   []Entry  // the entries that may not be durable; before Begin, those in the header
 	live       liveBlocks
 	base       int64     // bytes in use when the checkpoint under way began
 	done       int       // parts of its work that this checkpoint has done, ...
@@ -138,7 +139,7 @@ func reuse(fsys disk.FS, dir string, h header) (err error) {
 		return err
 	}
 	defer func() { err = errors.Join(err, f.Close()) }()
-	old, err := readHeader(f)
+	old, _, err := readHeader(f)
 	if size, e := f.Size(); err != nil || e != nil || old.size != h.size || size != ringOffset+int64(h.size) {
 		return errors.Join(ErrSize, err, e)
 	}
@@ -219,7 +220,7 @@ func Open(fsys disk.FS, dir string, id ID, run uint64, o Options) (*Journal, err
 }
 
 func (j *Journal) open(id ID, run uint64) error {
-	h, err := readHeader(j.f)
+	h, listed, err := readHeader(j.f)
 	if err != nil {
 		return err
 	}
@@ -234,26 +235,26 @@ func (j *Journal) open(id ID, run uint64) error {
 	if size != ringOffset+int64(h.size) {
 		return fmt.Errorf("%w: the file size %d does not match the ring size %d", ErrFormat, size, h.size)
 	}
-	j.header, j.size, j.seed = h, h.size, id.seed()
+	j.header, j.unsynced, j.size, j.seed = h, listed, h.size, id.seed()
 	j.tagger, err = id.tagger()
 	return err
 }
 
-// readHeader returns the valid header of the highest generation.
-func readHeader(f disk.File) (best header, err error) {
+// readHeader returns the valid header of the highest generation, and the entries that it repeats.
+func readHeader(f disk.File) (best header, listed []Entry, err error) {
 	p := make([]byte, ringOffset)
 	if _, err := f.ReadAt(p, 0); err != nil {
-		return best, err
+		return best, nil, err
 	}
 	a, errA := decodeHeader(p[:page])
 	b, errB := decodeHeader(p[page:])
 	switch {
 	case errA != nil && errB != nil:
-		return best, errA
+		return best, nil, errA
 	case errA != nil || errB == nil && b.generation > a.generation:
-		return b, nil
+		return b, decodeListed(p[page:]), nil
 	}
-	return a, nil
+	return a, decodeListed(p), nil
 }
 
 // Run returns the number of the present run.
@@ -273,13 +274,13 @@ func (j *Journal) Begin() error {
 	if err := j.setStart(start); err != nil {
 		return err
 	}
+	j.setDurable(start.Seq)
 	j.mu.Lock()
 	defer j.mu.Unlock()
 	j.head, j.tail = start, start.Off
 	j.live.init(j.size)
 	j.limit.Store(j.capacity())
 	j.written.Store(start.Seq)
-	j.durable.Store(start.Seq)
 	return nil
 }
 
@@ -304,11 +305,14 @@ func (j *Journal) Confirm() error {
 	return j.writeHeader(j.header.start)
 }
 
+// writeHeader writes the other slot, and syncs the file. The header repeats the entries that it
+// cannot confirm yet. Files change as soon as those are durable, and damage to the last records
+// would look like a torn tail (EntryCopy).
 func (j *Journal) writeHeader(start Position) error {
 	h := j.header
 	h.generation++
 	h.start, h.confirmed = start, max(h.confirmed, start.Seq, j.durable.Load())
-	if _, err := j.f.WriteAt(h.encode(), h.slot()); err != nil {
+	if _, err := j.f.WriteAt(h.encode(j.unsyncedBetween(h.confirmed, math.MaxUint64)...), h.slot()); err != nil {
 		return j.fail("header", err)
 	}
 	if err := j.f.Sync(); err != nil {

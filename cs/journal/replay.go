@@ -3,6 +3,7 @@ package journal
 import (
 	"encoding/binary"
 	"fmt"
+	"math"
 )
 
 // scanStep is the size of the reads that look for records behind the end.
@@ -200,7 +201,7 @@ func isDebris(p []byte, at Position) bool {
 // checkEnd looks for damage: the header, or a record of the same run behind the last whole one,
 // says that the missing record was durable.
 func (j *Journal) checkEnd(at Position, end uint64) error {
-	j.remnants, j.debris = nil, false
+	j.remnants, j.debris = nil, len(j.unsyncedBetween(at.Seq, math.MaxUint64)) > 0 // EntryTorn
 	if at.Seq < j.header.confirmed {
 		return fmt.Errorf("%w: record %d was synced, but is missing", ErrDamaged, at.Seq)
 	}
@@ -210,8 +211,8 @@ func (j *Journal) checkEnd(at Position, end uint64) error {
 		if err := j.get(part, off); err != nil {
 			return err
 		}
-		if off == at.Off {
-			j.debris = isDebris(part, at)
+		if off == at.Off && isDebris(part, at) {
+			j.debris = true
 		}
 		for i := 0; i < len(part); i += unit {
 			r, s, err := decodeFixed(part[i:])

@@ -24,6 +24,7 @@ func TestTheLastSyncIsConfirmedOnceTheJournalIsIdle(t *testing.T) {
 			must(t, err)
 			return string(p)
 		}
+		must(t, write(s, idA, access, 0, pattern(1, bs))) // its entry changes the header
 		before, last := headers(), uint64(0)
 		for i := range uint32(8) {
 			last = s.journal.Head().Off

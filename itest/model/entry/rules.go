@@ -14,6 +14,7 @@ const (
 	EntryOnce
 	EntryLost
 	EntryCopy
+	EntryTorn
 	ruleCount
 )
 
@@ -25,7 +26,8 @@ var about = [ruleCount]struct{ name, without string }{
 	EntryReplay:     {"EntryReplay", "a start ignores the entries in the journal"},
 	EntryOnce:       {"EntryOnce", "a start applies an entry again that a later transaction has undone"},
 	EntryLost:       {"EntryLost", "a replica counts as clean although the journal with its entry is lost"},
-	EntryCopy:       {"EntryCopy", "a damaged entry at the end of the journal is taken for a torn one"},
+	EntryCopy:       {"EntryCopy", "an entry vanishes with the end of the journal, and its replica counts as clean"},
+	EntryTorn:       {"EntryTorn", "the end of the journal vanishes with flushed writes, and the replica counts as having them"},
 }
 
 func (r Rule) String() string { return about[r].name }

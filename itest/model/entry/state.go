@@ -15,6 +15,7 @@ type files struct {
 	data   uint8
 	entry  uint8 // the replica's last entry in the journal
 	record uint8 // the block's last record there
+	listed uint8 // the last entry that the journal's header repeats
 }
 
 // database is the store's durable state.
@@ -86,7 +87,7 @@ func (m *Model) Canonical(*state) {}
 func (s *state) pack(p *search.Packer) {
 	p.Num(&s.step, 3)
 	for _, n := range []*uint8{&s.cache.data, &s.cache.entry, &s.cache.record, &s.disk.data, &s.disk.entry, &s.disk.record, &s.db.covered,
-		&s.current, &s.flushed, &s.clean, &s.wrong, &s.writes, &s.entries, &s.crashes} {
+		&s.cache.listed, &s.disk.listed, &s.current, &s.flushed, &s.clean, &s.wrong, &s.writes, &s.entries, &s.crashes} {
 		p.Num(n, 2)
 	}
 	for _, f := range []*bool{&s.waiting, &s.admitted, &s.staged, &s.appended, &s.db.open, &s.db.layer, &s.db.outdated, &s.discarded} {

@@ -13,7 +13,9 @@ func (m *Model) Steps(s *state, out []search.Step[state]) []search.Step[state] {
 	running := s.step < readEntries
 	mayWrite := s.admitted && s.writes < maxWrites
 	step(running && !s.admitted && !s.waiting && s.entries < maxEntries, "a write appends an entry", (*state).appendEntry)
-	step(s.waiting, "the write is admitted", m.admit)
+	isListed := s.cache.listed == s.cache.entry || m.Without == EntryCopy
+	step(s.waiting && !isListed, "the header repeats the entry", func(s *state) { s.cache.listed = s.cache.entry })
+	step(s.waiting && isListed, "the write is admitted", m.admit)
 	step(mayWrite, "a write is journaled", func(s *state) { s.write(); s.cache.record, s.appended = s.current, true })
 	step(mayWrite && s.cache.record == nothing, "a write bypasses the journal", (*state).write)
 	step(running, "a flush succeeds", (*state).flush)
@@ -21,11 +23,12 @@ func (m *Model) Steps(s *state, out []search.Step[state]) []search.Step[state] {
 	step(s.admitted, "the replica leaves the activity log", (*state).leave)
 	step(running && s.db.layer, "the layer is discarded", func(s *state) { s.commit(); s.db.layer, s.discarded = false, true })
 	step(true, "the data reaches the disk", func(s *state) { s.disk.data = s.cache.data })
-	step(true, "the journal reaches the disk", (*state).syncJournal)
+	step(true, "the journal's records reach the disk", func(s *state) { s.disk.entry, s.disk.record = s.cache.entry, s.cache.record })
+	step(true, "the journal's header reaches the disk", func(s *state) { s.disk.listed = s.cache.listed })
 	step(true, stepLabels[s.step], m.proceed)
 	step(s.crashes < maxCrashes, "the process is killed", (*state).crash)
 	step(s.crashes < maxCrashes, "the power fails", func(s *state) { s.crash(); s.cache = s.disk })
-	step(s.step == readEntries && s.cache.record == nothing, "a sector at the end of the journal is damaged", m.damageEntry)
+	step(s.step == readEntries && s.cache.entry > s.db.covered, "the end of the journal is erased", (*state).eraseEnd)
 	step(s.step == readEntries, "the journal is lost, and given up", m.loseJournal)
 	return out
 }
@@ -56,7 +59,9 @@ func (s *state) write() {
 	s.current, s.cache.data = s.writes, s.writes
 }
 
-func (s *state) syncJournal() { s.disk.entry, s.disk.record = s.cache.entry, s.cache.record }
+func (s *state) syncJournal() {
+	s.disk.entry, s.disk.record, s.disk.listed = s.cache.entry, s.cache.record, s.cache.listed
+}
 
 func (s *state) flush() {
 	s.syncJournal()
@@ -96,15 +101,13 @@ func (m *Model) loseJournal(s *state) {
 	}
 }
 
-// damageEntry destroys one copy of the last entry. No later record shows that it was durable.
-func (m *Model) damageEntry(s *state) {
-	if m.Without == EntryCopy {
-		s.cache.entry, s.disk.entry = nothing, nothing
-	}
+// eraseEnd destroys the last entry and all later records, without a trace in the ring.
+func (s *state) eraseEnd() {
+	s.cache.entry, s.cache.record, s.disk.entry, s.disk.record = nothing, nothing, nothing, nothing
 }
 
 func (s *state) emptyJournal() {
-	s.cache.entry, s.cache.record, s.disk.entry, s.disk.record = nothing, nothing, nothing, nothing
+	s.cache, s.disk = files{data: s.cache.data}, files{data: s.disk.data}
 }
 
 // proceed does the next step of a checkpoint or of a start.
@@ -125,12 +128,20 @@ func (m *Model) proceed(s *state) {
 			s.emptyJournal()
 		}
 	case readEntries:
-		isNew := s.cache.entry > s.db.covered || s.cache.entry != nothing && m.Without == EntryOnce
-		if isNew && m.Without != EntryReplay {
-			s.apply(s.cache.entry)
-		}
+		m.readEntries(s)
 	case replay:
 		s.replay()
+	}
+}
+
+func (m *Model) readEntries(s *state) {
+	entry := max(s.cache.entry, s.cache.listed)
+	isNew := entry > s.db.covered || entry != nothing && m.Without == EntryOnce
+	if isNew && m.Without != EntryReplay {
+		s.apply(entry)
+	}
+	if s.cache.listed > s.cache.entry && m.Without != EntryTorn {
+		s.db.outdated = true // any other replica is the better source
 	}
 }
 
