@@ -2,7 +2,7 @@ package store
 
 import (
 	"errors"
-	"slices"
+	"iter"
 
 	"pstorage/cs/chunk"
 	"pstorage/cs/storeapi"
@@ -40,7 +40,7 @@ type merging struct {
 	pace         func(bytes int) error
 	alone        bool // the locks are held already
 
-	data        [mergeStep * chunk.BlockSize]byte
+	data        []byte      // of the blocks of one step
 	copied      *writeWatch // blocks of the upper layer that this merge has read to move them down
 	moved       []move      // blocks moved in this round
 	strayWrites uint64      // strayWrites of the target when this round moved its first block
@@ -269,7 +269,7 @@ func (f *merging) round(todo []uint32) error {
 
 // each calls do with a few blocks at a time.
 func (f *merging) each(todo []uint32, do func(blocks []uint32) error) error {
-	for blocks := range slices.Chunk(todo, mergeStep) {
+	for blocks := range mergeSteps(todo, func(block uint32) uint32 { return block }) {
 		if err := do(blocks); err != nil {
 			return err
 		}
@@ -277,12 +277,26 @@ func (f *merging) each(todo []uint32, do func(blocks []uint32) error) error {
 	return nil
 }
 
+// mergeSteps divides ascending blocks into steps that each stay on one page of the table, so that
+// the pages between scattered blocks are not written.
+func mergeSteps[T any](all []T, block func(T) uint32) iter.Seq[[]T] {
+	return func(yield func([]T) bool) {
+		for len(all) > 0 {
+			n := 1
+			for n < min(len(all), mergeStep) && block(all[n])/tablePage == block(all[0])/tablePage {
+				n++
+			}
+			if !yield(all[:n]) {
+				return
+			}
+			all = all[n:]
+		}
+	}
+}
+
 // hide makes blocks absent in the lower layer that the upper one hides.
 func (f *merging) hide(blocks []uint32) error {
 	return f.exclusive(func() error {
-		if err := f.roomForCodes(blocks[0], blocks[len(blocks)-1]); err != nil {
-			return err
-		}
 		had := 0
 		for _, block := range blocks {
 			if !f.wants(block) {
@@ -348,6 +362,9 @@ func (f *merging) read(blocks []uint32) (codes []uint32, err error) {
 			return nil, err
 		}
 	}
+	if size := len(blocks) * chunk.BlockSize; size > len(f.data) {
+		f.data = make([]byte, size)
+	}
 	err = f.shared(func() error {
 		for i, block := range blocks {
 			if f.down && f.lower.code(block) == chunk.Absent {
@@ -398,11 +415,8 @@ func (f *merging) put(block, code uint32, data []byte) error {
 
 // reveal writes the codes of the moved blocks, unless they have changed in either layer since.
 func (f *merging) reveal() error {
-	for moved := range slices.Chunk(f.moved, mergeStep) {
+	for moved := range mergeSteps(f.moved, func(m move) uint32 { return m.block }) {
 		err := f.exclusive(func() error {
-			if err := f.roomForCodes(moved[0].block, moved[len(moved)-1].block); err != nil {
-				return err
-			}
 			whole := f.into().strayWrites.Load() == f.strayWrites
 			blocks := make([]uint32, 0, mergeStep)
 			for i, m := range moved {
@@ -425,12 +439,7 @@ func (f *merging) reveal() error {
 	return nil
 }
 
-// roomForCodes makes sure that the table has space for what writeCodes will store.
-func (f *merging) roomForCodes(first, last uint32) error {
-	return f.s.roomInTable(f.into(), first, last-first+1)
-}
-
-// writeCodes writes the codes of ascending blocks, and of those between them, from memory to the
+// writeCodes writes the codes of a step's blocks, and of those between them, from memory to the
 // file.
 func (f *merging) writeCodes(blocks []uint32) error {
 	if len(blocks) == 0 {

@@ -3,6 +3,7 @@ package store
 import (
 	"testing"
 
+	"pstorage/cs/chunk"
 	"pstorage/cs/disk/disktest"
 )
 
@@ -32,4 +33,26 @@ func TestASmallMergeSyncsThreeTimesAndWithoutTheLock(t *testing.T) {
 	if syncs != 3 {
 		t.Errorf("%d syncs of files, want 3", syncs)
 	}
+}
+
+func TestAMergeWritesOnlyTheTablePagesOfItsBlocks(t *testing.T) {
+	const last = 3 * tablePage
+	s, m := longTable(t)
+	top := access
+	top.Layer = 2
+	writeLong(t, s, access, 0, pattern(1, 100*bs))
+	for _, off := range []uint32{0, last * bs} {
+		must(t, write(s, idA, top, off, pattern(2, bs)))
+	}
+	must(t, s.Flush(7, 1))
+	must(t, s.MarkGone(7, 1, 2))
+	m.Fails(func(step disktest.Step) error {
+		if step.Op == disktest.OpWrite && step.Off >= chunk.CodeOffset(tablePage) && step.Off < chunk.CodeOffset(last) {
+			t.Errorf("%v", step)
+		}
+		return nil
+	})
+	must(t, s.Merge(idA, freely))
+	m.Fails(nil)
+	wantBytes(t, s, idA, top, last*bs, pattern(2, bs))
 }

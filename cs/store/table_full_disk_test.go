@@ -76,7 +76,7 @@ func testADiscardOnAFullDiskGivesSpaceBack(t *testing.T) {
 	}
 }
 
-// TestAFullDiskPutsAMergeOfLongTablesOff if the blocks to be hidden or shown are far apart.
+// The merge has to wait, because the lower layer has no space for the second page of its table.
 func TestAFullDiskPutsAMergeOfLongTablesOff(t *testing.T) {
 	bothWays(t, testAFullDiskPutsAMergeOfLongTablesOff)
 }
@@ -89,7 +89,7 @@ func testAFullDiskPutsAMergeOfLongTablesOff(t *testing.T) {
 	for _, page := range []uint32{0, 2} {
 		must(t, write(s, idA, access, page*tablePage*bs, lower))
 	}
-	for _, page := range []uint32{0, 2} {
+	for _, page := range []uint32{0, 1, 2} {
 		must(t, write(s, idA, top, page*tablePage*bs, upper))
 	}
 	must(t, s.Flush(7, 1))
@@ -101,6 +101,7 @@ func testAFullDiskPutsAMergeOfLongTablesOff(t *testing.T) {
 		for _, page := range []uint32{0, 2} {
 			wantBytes(t, s, idA, top, page*tablePage*bs, append(upper[:bs:bs], lower[bs:]...))
 		}
+		wantBytes(t, s, idA, top, tablePage*bs, upper)
 		must(t, s.Merge(idA, freely))
 	}
 }
