@@ -162,6 +162,7 @@ func (e *Engine) finish(over []*attempt, good map[*attempt]int) {
 			for _, t := range a.planned {
 				e.pauses.rebuilt(a.key, t.server)
 			}
+			e.setbacks.rebuilt(a.key)
 			continue
 		case a.interrupted.Load():
 			e.pauses.interrupted(a.key)
@@ -173,6 +174,7 @@ func (e *Engine) finish(over []*attempt, good map[*attempt]int) {
 			for _, t := range a.planned {
 				e.pauses.failed(a.key, t.server)
 			}
+			e.setbacks.failed(a)
 			e.metrics.failed.Inc()
 		}
 		e.news.failed = append(e.news.failed, a.key)

@@ -55,6 +55,7 @@ func (s *sweeper) sweep(ctx context.Context) {
 		s.sweepLeftovers(ctx, session)
 	})
 	s.pauses.forget()
+	s.setbacks.forget()
 	remove, forget := s.ripe()
 	s.onEachServer(func(session *sessions.Session) {
 		if keys := remove[session.ID]; len(keys) > 0 {

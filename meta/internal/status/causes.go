@@ -129,11 +129,12 @@ func linkCauses(all health.List, absent []*health.Condition) {
 // addOutlook states what will happen to the replicas of missing chunk servers. Only this function
 // predicts a rebuild, so that no two messages disagree.
 func addOutlook(all health.List, absent []*health.Condition, maintained map[subject]string, booting []uint32, rebuildAfter time.Duration) {
-	var affected, stuck, suspended, paused bool
+	var affected, suspended, paused bool
+	var obstacle string
 	for _, c := range all {
 		switch c.Code {
 		case catalog.ChunksDegraded, catalog.ChunksBlocked:
-			affected, stuck = affected || c.Cause != (health.Identity{}), stuck || c.Stuck
+			affected, obstacle = affected || c.Cause != (health.Identity{}), cmp.Or(obstacle, c.Obstacle)
 		case catalog.ChunksOffline, catalog.RecoveryStopped:
 			suspended = true
 		case catalog.RebuildPaused:
@@ -143,8 +144,8 @@ func addOutlook(all health.List, absent []*health.Condition, maintained map[subj
 	for _, c := range absent {
 		switch {
 		case c.Kind != health.ChunkServer || !affected || suspended:
-		case stuck:
-			c.Outlook = "Too few chunk servers are available to rebuild the missing replicas"
+		case obstacle != "":
+			c.Outlook = obstacle
 		case c.Code == catalog.ChunkServerOffline && paused:
 			c.Outlook = rebuildPaused
 		case c.Code == catalog.ChunkServerOffline:

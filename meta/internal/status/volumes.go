@@ -9,6 +9,7 @@ import (
 
 	"pstorage/internal/catalog"
 	"pstorage/internal/english"
+	"pstorage/meta/chunks/recovery"
 	"pstorage/meta/chunks/sessions"
 	"pstorage/meta/config"
 	"pstorage/meta/fsm"
@@ -229,7 +230,17 @@ func (j *volumeJudge) offlineChunks(a Degradation, down []uint32) health.Conditi
 // lacking adds to a condition why replicas are missing, and what to do about it.
 func (j *volumeJudge) lacking(down []uint32, c health.Condition) health.Condition {
 	short, broken := j.places.shortage(j.policy, j.policy.Norm), brokenPaths(j.sessions, j.v, j.file)
-	switch c.Stuck = j.places.under(j.policy).notFull < int(j.policy.Norm); {
+	stuck := j.places.under(j.policy).notFull < int(j.policy.Norm)
+	setback, failing := j.recovery.Setback(j.file)
+	if failing {
+		c.Obstacle = describeSetback(setback)
+	} else if stuck {
+		c.Obstacle = "Too few chunk servers are available to rebuild the missing replicas"
+	}
+	switch {
+	case failing:
+		c.What += ". " + c.Obstacle
+		c.Advice = "check the disks of these chunk servers and the network between them. The log of the metadata leader has the errors"
 	case len(down) > 0 && c.Severity == health.Degraded && !slices.ContainsFunc(down, func(id uint32) bool { return !broken.Has(id) }):
 		c.What += ". The missing replicas are on " + serverNames(down) + ", which the front end cannot reach"
 		c.Advice = "check the network between these hosts. After " + english.Duration(config.Parse(j.v.Config()).OfflineAfter) +
@@ -242,7 +253,7 @@ func (j *volumeJudge) lacking(down []uint32, c health.Condition) health.Conditio
 		}
 	case short != nil:
 		c.What, c.Advice, c.Cause = c.What+" because "+short.String(), short.Advice(), short.cause
-	case c.Stuck:
+	case stuck:
 		c.What += ". Replicas that need a full chunk server cannot be rebuilt"
 		c.Advice = "add chunk servers, or free space on those that are full"
 	case c.Severity == health.Degraded && j.isRebuildPaused():
@@ -255,6 +266,14 @@ func (j *volumeJudge) lacking(down []uint32, c health.Condition) health.Conditio
 		c.Advice += `. To write with less redundancy, lower the minimum with "pstorage set-attr VOLUME replicas=NORM:MIN"`
 	}
 	return c
+}
+
+func describeSetback(s recovery.Setback) string {
+	text := "The rebuild keeps failing on " + serverNames(s.Targets)
+	if len(s.Sources) > 0 {
+		text += english.Agree(len(s.Targets), ", which {copies|copy} from ") + serverNames(s.Sources)
+	}
+	return text
 }
 
 // hasUnverified reports whether a server that is up has a replica which was open when it crashed.

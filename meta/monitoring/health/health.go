@@ -91,7 +91,7 @@ type Condition struct {
 	Follows  bool         // another condition is its cause, and is the event for both
 	Cause    Identity     // of the root cause, below which it is displayed; zero: none
 	Disables []Identity   // servers that it keeps from running, without their codes
-	Stuck    bool         // too few chunk servers are available to repair it
+	Obstacle string       // a sentence on what keeps the missing replicas from being rebuilt
 	Doubt    bool         // the answer is still pending: it is no event, and a Warning that List.WithDoubts makes Unknown
 	Step     uint8        // rises as the condition gets worse: each step is an event
 }
