@@ -48,7 +48,8 @@ type chunkState struct {
 	version  uint64 // 0: not allocated
 	insync   []*volumeServer
 	syncing  []*volumeServer
-	belowMin bool // fewer replicas in sync than minReplicas: writes wait
+	belowMin bool  // fewer replicas in sync than minReplicas: writes wait
+	promoted int64 // when the server of the newest in-sync replica should know that it is one
 
 	active  []span       // locked ranges, of fragments in flight or parked
 	waiting fragmentList // fragments that overlap an active or an earlier waiting one, in order

@@ -228,6 +228,9 @@ func (v *Volume) decideRead(ch *chunkState, f *fragment) verdict {
 		return failed
 	case c.Status == wire.Lost:
 		return resend
+	case c.Status == wire.StaleReplica && f.version == ch.version && v.c.now() < ch.promoted:
+		f.unreachable = append(f.unreachable, c.vs)
+		return resend
 	}
 	v.handleStatus(ch, f, c)
 	if c.Status == wire.Corrupt || c.Status == wire.IOError || c.Status == wire.BadRequest {

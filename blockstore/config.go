@@ -33,6 +33,9 @@ const (
 	// admissionGrace is how long the client waits for a server that is restarting, or is up and not
 	// admitted yet, before it gives up the replicas there.
 	admissionGrace = 1500 * time.Millisecond
+	// promotionGrace is how long a rebuilt replica may refuse reads. The leader commits it as in sync
+	// before it tells the server.
+	promotionGrace = 5 * time.Second
 	rpcTimeout     = 5 * time.Second
 	firstBackoff   = 10 * time.Millisecond
 	lastBackoff    = 500 * time.Millisecond

@@ -85,7 +85,11 @@ func (v *Volume) applyMap(m *metapb.Chunk) {
 	moved := m.Version > ch.version
 	v.compareLosses(ch, m)
 	old := append(append([]*volumeServer(nil), ch.insync...), ch.syncing...)
-	ch.version, ch.insync, ch.syncing = m.Version, v.serversOf(m.Insync), v.serversOf(m.Syncing)
+	insync := v.serversOf(m.Insync)
+	if ch.version != 0 && slices.ContainsFunc(insync, func(vs *volumeServer) bool { return !slices.Contains(ch.insync, vs) }) {
+		ch.promoted = v.c.now() + int64(promotionGrace)
+	}
+	ch.version, ch.insync, ch.syncing = m.Version, insync, v.serversOf(m.Syncing)
 	ch.belowMin = len(ch.insync) < int(v.minReplicas.Load())
 	if moved {
 		ch.stuck, ch.vanished = false, false
