@@ -20,7 +20,7 @@ type host struct {
 	name    string
 	env     []string
 	process *cluster.Process // unshare, whose child is the host's first process
-	fault   string           // disturbs the next call (files/tools/pstorage)
+	fault   string           // disturbs the next call (files/tools/pstorage, files/call.pl)
 
 	daemon   *exec.Cmd // stands for pvedaemon
 	requests *json.Encoder

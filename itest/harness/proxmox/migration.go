@@ -109,7 +109,9 @@ func clusterDown(s *site) {
 	s.doing = "cluster down"
 	must(s.cluster.MDS[0].Pause())
 	began := time.Now()
+	s.a.fault = "deadline"
 	status, diagnostics := s.a.status()
+	s.a.fault = ""
 	took := time.Since(began)
 	must(s.cluster.MDS[0].Signal(syscall.SIGCONT))
 	equal("active", status.Active, 0)

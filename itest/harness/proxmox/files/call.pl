@@ -35,12 +35,21 @@ sub call ($function, $values) {
     print encode_json([$code->(PVE::Storage::config(), @arguments)]);
 }
 
+# A loaded machine can miss the short deadline of status, so that applies only with the fault
+# "deadline", and in the trial with the real modules.
+sub lift_deadline ($request) {
+    return if $request->{function} ne 'storage_info' || $request->{fault} eq 'deadline' || $ENV{PVE_SOURCE};
+    no warnings qw(once redefine);
+    *PVE::Storage::Custom::PStorage::Cluster::within = sub ($cluster, $) { return $cluster };
+}
+
 sub serve ($request) {
     my %file = map { open(my $file, '+>', undef) or die "$!\n"; $_ => $file } qw(output diagnostics);
     my $worker = fork() // die "cannot fork: $!\n";
     if (!$worker) {
         open(STDOUT, '>&', $file{output}) && open(STDERR, '>&', $file{diagnostics}) or die "$!\n";
         local @ENV{qw(FAULT STEPS)} = $request->@{qw(fault steps)};
+        lift_deadline($request);
         call($request->@{qw(function arguments)});
         exit;
     }
