@@ -432,9 +432,12 @@ func recoverFromBeforeASnapshot(t *testing.T, held bool) {
 func acceptRecovery(t *testing.T, c *cluster.Cluster) {
 	t.Helper()
 	eventually.State(t, c, time.Minute, "not verified", func(s views.Status) bool { return !s.Verifying })
-	if list := command(t, c, "ls"); !strings.Contains(list, "doubtful") {
-		t.Errorf("no volume is doubtful:\n%s", list)
-	}
+	eventually.Succeeds(t, time.Minute, func() error { // a volume is listed as degraded while it lacks a replica
+		if list := command(t, c, "ls"); !strings.Contains(list, "doubtful") {
+			return fmt.Errorf("no volume is doubtful:\n%s", list)
+		}
+		return nil
+	})
 	command(t, c, "accept-recovery", "-y")
 }
 
