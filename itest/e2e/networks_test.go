@@ -207,7 +207,9 @@ func TestAClusterMovesToAnotherNetworkUnderLoad(t *testing.T) {
 	}
 	l.goesOn(c)
 	eventually.Succeeds(t, time.Minute, func() error { // connections at the old addresses take a while to time out
-		if out := command(t, c, "stat"); strings.Contains(out, "10.77.") || strings.Contains(out, "outside") || !strings.Contains(out, "healthy") {
+		out := command(t, c, "stat")
+		onlyFrontEnd := strings.Count(out, "10.77.") == 1 && strings.Contains(out, "iscsi is not running") // it was not restarted
+		if !onlyFrontEnd || strings.Contains(out, "outside") || !strings.Contains(out, "healthy") {
 			return fmt.Errorf("after the move:\n%s", out)
 		}
 		return nil
