@@ -5,6 +5,7 @@ import (
 	"context"
 	"maps"
 	"slices"
+	"sync"
 	"testing"
 	"time"
 
@@ -154,15 +155,24 @@ func TestAReturningReplicaRepairsTheLastOne(t *testing.T) {
 				members := l.records()[k].Insync
 				last, away := l.server(members[0]), l.server(members[1])
 				l.whileStopped([]*chunkServer{last}, func() { l.damageFile(last, k, 0, chunkdamage.Named(c.kind), 0) })
+				var reading sync.WaitGroup
 				l.whileStopped([]*chunkServer{away}, func() {
-					blocktest.Do(l.opened(m), blocktest.Read(hot[len(hot)-1]*block.Size, block.Size)) // it may fail
-					if slices.Contains(l.records()[k].Insync, away.id) && c.kind != "file deleted" {
+					dev := l.opened(m)
+					reading.Go(func() { blocktest.Do(dev, blocktest.Read(hot[len(hot)-1]*block.Size, block.Size)) }) // it may fail
+					if c.kind == "file deleted" {
+						// Unless a rebuild was faster, the read waits for the server.
+						time.Sleep(time.Minute)
+						return
+					}
+					if reading.Wait(); slices.Contains(l.records()[k].Insync, away.id) {
 						l.wrong("%s was not dropped", away.name)
 					}
 					c.meanwhile(l, m, blocks)
 					time.Sleep(time.Minute)
 					l.shut(m)
 				})
+				reading.Wait()
+				l.shut(m)
 				l.until("the chunk has two replicas", func() bool { return len(l.records()[k].Insync) == 2 })
 				if l.scrubsClean(); name == "during a flattening" {
 					l.flattenMember(m)
