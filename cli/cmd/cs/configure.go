@@ -185,7 +185,7 @@ func (r journalReport) text(w io.Writer) error {
 	var err error
 	switch {
 	case r.Journal == "":
-		_, err = fmt.Fprintf(w, "chunk server %d has no write journal\n", r.Server)
+		_, err = fmt.Fprintf(w, "chunk server %d has no separate write journal\n", r.Server)
 	case r.Damage != "":
 		_, err = fmt.Fprintf(w, "chunk server %d cannot use its write journal in %s: %s\n", r.Server, r.Journal, r.Damage)
 	default:
