@@ -21,6 +21,7 @@ import (
 	"pstorage/itest/model/members"
 	"pstorage/itest/model/merge"
 	"pstorage/itest/model/mirror"
+	"pstorage/itest/model/overtake"
 	"pstorage/itest/model/packs"
 	"pstorage/itest/model/prune"
 	"pstorage/itest/model/replication"
@@ -71,6 +72,8 @@ func otherModels(out io.Writer, o *search.Options) []model {
 			with(lun.RuleOf, func(rule lun.Rule) int { return tell(out, rule, search.Run(&lun.Model{Without: rule}, *o)) })},
 		{"standby", "explore a target with paths through two hosts; rules ALUA",
 			with(standby.RuleOf, func(rule standby.Rule) int { return tell(out, rule, search.Run(&standby.Model{Without: rule}, *o)) })},
+		{"overtake", "explore an NVMe host that retries a write on another path; rules NVMe",
+			with(overtake.RuleOf, func(rule overtake.Rule) int { return tell(out, rule, search.Run(&overtake.Model{Without: rule}, *o)) })},
 		{"identity", "explore replicas whose values have equal checksums; rules R23",
 			with(identity.RuleOf, func(rule identity.Rule) int { return tell(out, rule, search.Run(&identity.Model{Without: rule}, *o)) })},
 		{"scrub", "explore a block whose replicas have diverged; rules R22",
@@ -191,6 +194,7 @@ func listRules(out io.Writer) {
 	list(out, resume.Rules())
 	list(out, lun.Rules())
 	list(out, standby.Rules())
+	list(out, overtake.Rules())
 	list(out, identity.Rules())
 	list(out, scrub.Rules())
 	list(out, attach.Rules())
