@@ -16,6 +16,12 @@ var (
 		Remedy:  `fix the reported cause, or change the portals with "pstorage iscsi set -a"`,
 		Event:   Event{Settles: restart, Ended: "all portals are up again"},
 	})
+	TargetLUNDown = define(Row{
+		Code: "target-lun-down", System: Serving, Severities: []Severity{Blocked}, Runbook: "how-to/iscsi.md",
+		Meaning: "A running target cannot serve a LUN to its initiators.",
+		Remedy:  `fix the reported cause. To repair a ploop disk, remove its LUN first; "pstorage iscsi list -t" names the disk`,
+		Event:   Event{Level: Error, Settles: restart, Ended: "{serves|serve} all LUNs again"},
+	})
 	TargetStandbyDown = define(Row{
 		Code: "target-standby-down", System: Serving, Severities: []Severity{Degraded}, Runbook: "how-to/iscsi-paths.md",
 		Meaning: "A target with paths through several hosts has lost standby paths.",

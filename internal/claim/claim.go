@@ -96,9 +96,18 @@ func (n Name) String() string {
 // PortSeparator follows the initiator name in the name of an iSCSI port.
 const PortSeparator = ",i,0x"
 
-// Initiator returns the initiator name of an iSCSI port, and any other client unchanged.
+// pathSeparator follows the host's NQN in the name of an NVMe path.
+const pathSeparator = ",a,"
+
+// Path returns the client for an NVMe host's path through a portal. A host can disconnect one path
+// and keep its device, so each has its own claim.
+func Path(host, portal string) string { return host + pathSeparator + portal }
+
+// Initiator returns the initiator name of an iSCSI port or an NVMe path, and any other client
+// unchanged.
 func Initiator(client string) string {
 	name, _, _ := strings.Cut(client, PortSeparator)
+	name, _, _ = strings.Cut(name, pathSeparator)
 	return name
 }
 

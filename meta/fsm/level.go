@@ -102,6 +102,8 @@ const (
 	ClaimLevel = 15
 	// TemporaryOfflineLevel: a LUN can be offline until a deadline (Lun.offline_until).
 	TemporaryOfflineLevel = 15
+	// NVMeLevel: a target whose name is an NQN is an NVMe subsystem.
+	NVMeLevel = 15
 )
 
 // LevelOf returns the level that a cluster needs for a command. Recovered.skip needs none: the

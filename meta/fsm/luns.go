@@ -6,6 +6,7 @@ import (
 	"slices"
 	"strings"
 
+	"pstorage/internal/nqn"
 	"pstorage/meta/fsm/fsmpb"
 )
 
@@ -90,6 +91,8 @@ func (tx *txn) checkDisk(t *fsmpb.Target, c *fsmpb.AddLun) error {
 
 func checkLun(t *fsmpb.Target, l *fsmpb.Lun, size uint64) error {
 	switch {
+	case nqn.Is(t.Name) && (l.Number == 0 || l.Number > maxLunNumber):
+		return fmt.Errorf("namespace %d: the number must be between 1 and %d: %w", l.Number, maxLunNumber, ErrInvalid)
 	case l.Number > maxLunNumber:
 		return fmt.Errorf("LUN %d: the number must be between 0 and %d: %w", l.Number, maxLunNumber, ErrInvalid)
 	case lunOf(t, l.Number) != nil:

@@ -7,6 +7,8 @@ import (
 	"strconv"
 	"strings"
 	"unicode/utf8"
+
+	"pstorage/internal/nqn"
 )
 
 // TargetPrefix is put before target names that are no full iSCSI names.
@@ -26,10 +28,17 @@ var (
 	naaName = regexp.MustCompile(`^naa\.([0-9a-f]{16}|[0-9a-f]{32})$`)
 )
 
-// TargetName returns a target's iSCSI name in its stored form. It puts TargetPrefix before a name
-// that is not of one of the three kinds.
+// TargetName returns a target's name in its stored form. It puts TargetPrefix before a name that is
+// neither an NQN nor of one of the three kinds.
 func TargetName(name string) (string, error) {
 	full := strings.ToLower(name)
+	if nqn.Is(full) {
+		if len(full) > maxTargetName || !iqnName.MatchString("i"+full[1:]) || strings.HasPrefix(full, nqn.Reserved) {
+			return "", fmt.Errorf("subsystem name %q: use letters, digits, dots, hyphens and colons, for an NQN of at most %d bytes "+
+				"that does not begin with %s: %w", shorten(name), maxTargetName, nqn.Reserved, ErrInvalid)
+		}
+		return full, nil
+	}
 	if !strings.HasPrefix(full, "iqn.") && !strings.HasPrefix(full, "eui.") && !strings.HasPrefix(full, "naa.") {
 		full = TargetPrefix + full
 	}

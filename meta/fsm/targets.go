@@ -9,6 +9,7 @@ import (
 
 	"google.golang.org/protobuf/proto"
 
+	"pstorage/internal/nqn"
 	"pstorage/meta/fsm/fsmpb"
 )
 
@@ -121,10 +122,16 @@ func (tx *txn) checkedTarget(in *fsmpb.Target) (t *fsmpb.Target, err error) {
 	if t = proto.CloneOf(in); t == nil {
 		t = &fsmpb.Target{}
 	}
+	if nqn.Is(t.Name) && tx.level() < NVMeLevel { // older members take it for a short name
+		t.Name = TargetPrefix + t.Name
+	}
 	if t.Name, err = TargetName(t.Name); err != nil {
 		return nil, err
 	}
-	for _, check := range []func(*fsmpb.Target) error{tx.checkPortals, checkPortalHosts, checkInitiators, checkGroups, tx.checkAccounts, checkPlace} {
+	CompletePortals(t)
+	protocols := func(t *fsmpb.Target) error { return checkProtocols(t, tx.targetList()) }
+	for _, check := range []func(*fsmpb.Target) error{tx.checkPortals, checkSubsystem, checkPortalHosts,
+		protocols, checkInitiators, checkGroups, tx.checkAccounts, checkPlace} {
 		if err := check(t); err != nil {
 			return nil, fmt.Errorf("target %s: %w", t.Name, err)
 		}

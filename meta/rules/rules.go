@@ -55,6 +55,9 @@ var (
 	R14          = define("R14")          // a metadata server that may have lost commits neither leads nor votes, and no chunk server follows it
 	CacheWrite   = define("CacheWrite")   // a write invalidates its range in the read cache
 	CacheEpoch   = define("CacheEpoch")   // the read cache keeps a volume's blocks only if nobody else has held the volume since
+	NVMeOrder    = define("NVMeOrder")    // a write waits for the overlapping writes of its host
+	NVMeClosed   = define("NVMeClosed")   // a write on a connection that the host has closed is dropped
+	NVMeExpire   = define("NVMeExpire")   // and so is one after the keep-alive timeout
 	R16hold      = define("R16hold")      // a node stops serving when its lease has not been renewed
 	R16begin     = define("R16begin")     // a new leader counts every node as just heard
 	R17lifetime  = define("R17lifetime")  // the kernel removes an address with the node's lease

@@ -10,8 +10,10 @@ const (
 	SAN
 	// SomeNetworks serves a resource while the networks of some of its addresses are down.
 	SomeNetworks
+	// NVMe serves NVMe subsystems.
+	NVMe
 	// Current has all features of this version.
-	Current = SomeNetworks
+	Current = NVMe
 )
 
 // Announcement is a message in which a target daemon states its features.

@@ -572,6 +572,7 @@ type Session struct {
 	Isid          []byte                 `protobuf:"bytes,6,opt,name=isid,proto3" json:"isid,omitempty"`
 	Problem       string                 `protobuf:"bytes,7,opt,name=problem,proto3" json:"problem,omitempty"`
 	FormerFiles   map[uint32]uint64      `protobuf:"bytes,8,rep,name=former_files,json=formerFiles,proto3" json:"former_files,omitempty" protobuf_key:"varint,1,opt,name=key" protobuf_val:"varint,2,opt,name=value"` // by LUN: files that the initiator has used there, and that the LUN no longer has
+	LunDown       bool                   `protobuf:"varint,9,opt,name=lun_down,json=lunDown,proto3" json:"lun_down,omitempty"`                                                                                        // the problem is that its host cannot serve a LUN
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -660,6 +661,13 @@ func (x *Session) GetFormerFiles() map[uint32]uint64 {
 		return x.FormerFiles
 	}
 	return nil
+}
+
+func (x *Session) GetLunDown() bool {
+	if x != nil {
+		return x.LunDown
+	}
+	return false
 }
 
 type Target struct {
@@ -3553,7 +3561,7 @@ const file_meta_targetpb_targets_proto_rawDesc = "" +
 	"\x05group\x18\x02 \x01(\rR\x05group\x12\x12\n" +
 	"\x04host\x18\x03 \x01(\tR\x04host\x12\x17\n" +
 	"\ahost_id\x18\x04 \x01(\tR\x06hostId\x12\x12\n" +
-	"\x04down\x18\x05 \x01(\bR\x04down\"\xd2\x02\n" +
+	"\x04down\x18\x05 \x01(\bR\x04down\"\xed\x02\n" +
 	"\aSession\x12\x1c\n" +
 	"\tinitiator\x18\x01 \x01(\tR\tinitiator\x12\x18\n" +
 	"\aaddress\x18\x02 \x01(\tR\aaddress\x12\x1d\n" +
@@ -3563,7 +3571,8 @@ const file_meta_targetpb_targets_proto_rawDesc = "" +
 	"\x06portal\x18\x05 \x01(\tR\x06portal\x12\x12\n" +
 	"\x04isid\x18\x06 \x01(\fR\x04isid\x12\x18\n" +
 	"\aproblem\x18\a \x01(\tR\aproblem\x12P\n" +
-	"\fformer_files\x18\b \x03(\v2-.pstorage.targets.v1.Session.FormerFilesEntryR\vformerFiles\x1a>\n" +
+	"\fformer_files\x18\b \x03(\v2-.pstorage.targets.v1.Session.FormerFilesEntryR\vformerFiles\x12\x19\n" +
+	"\blun_down\x18\t \x01(\bR\alunDown\x1a>\n" +
 	"\x10FormerFilesEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\rR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\x04R\x05value:\x028\x01\"\xca\x06\n" +

@@ -2,6 +2,7 @@ package ha
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"fmt"
 	"log/slog"
@@ -179,19 +180,20 @@ type box struct {
 	id          string
 	incarnation uint64
 
-	mu      sync.Mutex
-	cut     bool // it reaches nobody
-	off     bool // for good
-	until   time.Time
-	runs    map[string]uint64 // what is served, with its generation
-	orders  *hapb.Orders      // on the present stream
-	fails   map[string]bool
-	clients []string
-	hangs   bool // starts nothing, and reports no failure
-	older   bool // its version lacks Hello.any_volume
-	keeps   bool // hands nothing over
-	stuck   bool // cannot stop anything
-	stop    func()
+	mu       sync.Mutex
+	cut      bool // it reaches nobody
+	off      bool // for good
+	until    time.Time
+	runs     map[string]uint64 // what is served, with its generation
+	orders   *hapb.Orders      // on the present stream
+	fails    map[string]bool
+	clients  []string
+	hangs    bool              // starts nothing, and reports no failure
+	older    bool              // its version lacks Hello.any_volume
+	features targetpb.Features // 0: those of this version
+	keeps    bool              // hands nothing over
+	stuck    bool              // cannot stop anything
+	stop     func()
 
 	isolated, told bool // nobody answers it in its network; what the leader was told last
 }
@@ -381,7 +383,7 @@ func (b *box) message(number uint64) *hapb.FromNode {
 	m := &hapb.FromNode{Number: number, Report: &hapb.Report{Orders: b.orders.GetNumber()}}
 	if number == 1 {
 		m.Hello = &hapb.Hello{HostId: b.id, Name: "node-" + b.id, Place: "here/" + b.id, Incarnation: b.incarnation, Client: bytes.Repeat([]byte(b.id), 16)}
-		m.Hello.AnyVolume, m.Hello.Features = !b.older, uint32(targetpb.Current)
+		m.Hello.AnyVolume, m.Hello.Features = !b.older, uint32(cmp.Or(b.features, targetpb.Current))
 	}
 	if number == 1 || b.isolated != b.told {
 		link := &hapb.Link{Name: "eth0", Up: true, Networks: []string{fmt.Sprintf("10.0.0.%d/24", 200+b.id[0]-'a')}}

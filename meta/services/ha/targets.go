@@ -4,6 +4,7 @@ import (
 	"net/netip"
 	"slices"
 
+	"pstorage/internal/nqn"
 	"pstorage/meta/fsm"
 	"pstorage/meta/fsm/fsmpb"
 	"pstorage/meta/targetpb"
@@ -50,6 +51,8 @@ func (s *Service) hasOlderNode() bool {
 
 func featuresFor(v *fsm.View, t *fsmpb.Target, mixed bool) targetpb.Features {
 	switch {
+	case nqn.Is(t.Name):
+		return targetpb.NVMe
 	case fsm.Spans(t) || fsm.MasksLuns(t) || mixed && fsm.HasMarkedLun(v, t):
 		return targetpb.SAN
 	case len(t.Shared) > 0 || slices.ContainsFunc(t.Luns, (*fsmpb.Lun).GetKept):

@@ -6,10 +6,12 @@ import (
 	"testing"
 	"time"
 
+	"pstorage/internal/nqn"
 	"pstorage/meta/fsm"
 	"pstorage/meta/fsm/fsmpb"
 	"pstorage/meta/hapb"
 	"pstorage/meta/leader"
+	"pstorage/meta/targetpb"
 )
 
 const sharedResource = fsm.TargetResource + "10.0.0.1"
@@ -97,6 +99,25 @@ func TestALunWithTheNewWWIDAvoidsOlderNodes(t *testing.T) {
 		l.downgrade("b")
 		if err := l.move(fsm.ResourceOf(x), "b"); err == nil || !strings.Contains(err.Error(), "too old") {
 			t.Errorf("a move to an older node: %v", err)
+		}
+	})
+}
+
+func TestASubsystemAvoidsNodesOfTheLastRelease(t *testing.T) {
+	inLab(t, func(l *lab) {
+		x := &fsmpb.Target{Name: nqn.Prefix + "s", Host: "a", Portals: []*fsmpb.Portal{{Address: "10.0.0.1"}}}
+		x = l.cluster.Do(&fsmpb.Command{Command: &fsmpb.Command_CreateTarget{CreateTarget: &fsmpb.CreateTarget{Target: x}}}).(*fsmpb.Target)
+		x.Enabled = true
+		l.cluster.Do(&fsmpb.Command{Command: &fsmpb.Command_SetTarget{SetTarget: &fsmpb.SetTarget{Revision: x.Revision, Target: x}}})
+		b := l.boxes["b"]
+		b.set(func() { b.features = targetpb.SAN })
+		b.hangUp()
+		time.Sleep(time.Second)
+		if err := l.move(fsm.ResourceOf(x), "b"); err == nil || !strings.Contains(err.Error(), "too old") {
+			t.Errorf("a move to an older node: %v", err)
+		}
+		if err := l.move(fsm.ResourceOf(x), "c"); err != nil {
+			t.Error(err)
 		}
 	})
 }

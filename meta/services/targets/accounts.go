@@ -1,6 +1,7 @@
 package targets
 
 import (
+	"cmp"
 	"context"
 	"crypto/subtle"
 	"fmt"
@@ -56,7 +57,7 @@ func (s *Service) sealFor(in *targetpb.AccountRequest) ([]byte, error) {
 	if err != nil {
 		return nil, err
 	}
-	if err := s.distinct(key, in.User, in.Secret); err != nil {
+	if err := cmp.Or(s.distinct(key, in.User, in.Secret), s.checkSubsystemsOf(in.User, in.Secret)); err != nil {
 		return nil, err
 	}
 	return sealed.Seal(key, in.User, in.Secret)

@@ -1,6 +1,7 @@
 package targets
 
 import (
+	"cmp"
 	"context"
 	"slices"
 
@@ -23,7 +24,7 @@ func (s *Service) CreateTarget(ctx context.Context, in *targetpb.CreateTargetReq
 	if err := s.resolvePortals(t, nil); err != nil {
 		return nil, leader.Status(err)
 	}
-	if err := s.checkSecrets(t.Account, t.Mutual); err != nil {
+	if err := cmp.Or(s.checkSecrets(t.Account, t.Mutual), s.checkSubsystemSecrets(t)); err != nil {
 		return nil, leader.Status(err)
 	}
 	if err := s.mayShare(t); err != nil {
@@ -73,7 +74,7 @@ func (s *Service) SetTarget(ctx context.Context, in *targetpb.SetTargetRequest) 
 		if err := s.mayChange(now, c.GetSetTarget().Target); err != nil {
 			return nil, err
 		}
-		return c, s.checkSecrets(next.Account, next.Mutual)
+		return c, cmp.Or(s.checkSecrets(next.Account, next.Mutual), s.checkSubsystemSecrets(next))
 	})
 }
 

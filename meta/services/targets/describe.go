@@ -28,7 +28,7 @@ func (s *Service) describe(v *fsm.View, t *fsmpb.Target, sessions bool) *targetp
 			lun.Path, lun.Size, lun.Disk, lun.Serial = f.Path, f.Node.Size, f.Node.Disk, fsm.SerialOf(v, f)
 			lun.Used = min(f.Counts.Chunks*f.Policy.ChunkSize, f.Node.Size)
 			lun.UsedEarlier = f.EarlierChunks * f.Policy.ChunkSize
-			lun.TakenOver = f.Node.TakenOver
+			lun.TakenOver = f.Node.TakenOver || isForeignNamespace(t, f)
 			held = held || f.Node.Holder != nil
 			if f.Parent != nil && f.Parent.Path != f.Path {
 				lun.CloneOf = strings.TrimPrefix(f.Parent.Path, "/") + "@" + fsm.SnapshotLabel(f.Parent.Snapshot)

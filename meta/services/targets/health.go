@@ -1,6 +1,8 @@
 package targets
 
 import (
+	"slices"
+
 	"pstorage/internal/catalog"
 	"pstorage/meta/fsm"
 	"pstorage/meta/monitoring/health"
@@ -21,10 +23,14 @@ func (s *Service) Failures(v *fsm.View, add func(health.Condition)) {
 		}
 		served, how := s.report(t.Host, t.Name)
 		name := s.nameOf(v, t.Host)
+		if i := slices.IndexFunc(served.GetSessions(), (*targetpb.Session).GetLunDown); i >= 0 && how == alive {
+			add(health.Condition{Code: catalog.TargetLUNDown, Severity: health.Blocked, Kind: health.Target, Object: t.Name,
+				What: "cannot serve a LUN on host " + name + ": " + served.Sessions[i].Problem})
+		}
 		c := health.Condition{Severity: health.Blocked, Kind: health.Target, Object: t.Name}
 		switch now, failure := s.stateOn(v, name, t, served, how, false); {
 		case now == targetpb.Target_FAILED && how == silent:
-			c.Code, c.What = catalog.TargetDown, "{is|are} unavailable because host "+name+" is down"
+			c.Code, c.What = catalog.TargetDown, "{is|are} unavailable because targetd on host "+name+" is down"
 			c.Advice, c.Since = "start targetd on the host, or move the target to another host (iscsi move, or unregister "+
 				"--force and register)", s.lastSeen(t.Host)
 		case now == targetpb.Target_FAILED:

@@ -6,6 +6,7 @@ import (
 	"slices"
 
 	"pstorage/internal/catalog"
+	"pstorage/internal/nqn"
 	"pstorage/meta/fsm"
 	"pstorage/meta/fsm/fsmpb"
 	"pstorage/meta/monitoring/health"
@@ -29,12 +30,15 @@ var (
 	enforceGroups = feature{targetpb.SAN, "support LUNs with host groups"}
 	keepWWID      = feature{targetpb.SAN, "present a volume of version 0.5 under its WWID"}
 	spanHosts     = feature{targetpb.SAN, "serve a target with paths through several hosts"}
+	serveNVMe     = feature{targetpb.NVMe, "serve an NVMe subsystem"}
 )
 
 // neededBy returns the newest feature without which a node must not be given a target. It reads
 // the volumes of all LUNs, so frequent callers skip it for current nodes.
 func neededBy(v *fsm.View, t *fsmpb.Target) feature {
 	switch {
+	case nqn.Is(t.Name):
+		return serveNVMe
 	case fsm.Spans(t):
 		return spanHosts
 	case fsm.MasksLuns(t):
@@ -45,6 +49,14 @@ func neededBy(v *fsm.View, t *fsmpb.Target) feature {
 		return serveKept
 	}
 	return feature{}
+}
+
+// neededForPaths is neededBy for a target that spans hosts, or is about to.
+func neededForPaths(t *fsmpb.Target) feature {
+	if nqn.Is(t.Name) {
+		return serveNVMe
+	}
+	return spanHosts
 }
 
 // lacks reports whether a host's last report came from an older node that may still be running.

@@ -13,6 +13,7 @@ import (
 // resolvePortals replaces the host names in a target's new portals by identities, and completes
 // their groups. A stopped target whose host has no portal is registered on the first portal's host.
 func (s *Service) resolvePortals(t *fsmpb.Target, before []*fsmpb.Portal) error {
+	fsm.CompletePortals(t)
 	if !slices.ContainsFunc(t.Portals, func(p *fsmpb.Portal) bool { return p.Host != "" }) {
 		return nil
 	}
@@ -25,8 +26,8 @@ func (s *Service) resolvePortals(t *fsmpb.Target, before []*fsmpb.Portal) error 
 				return invalid("portal %.60s: either all portals or none must name a host", p.Address)
 			case h == nil:
 				return refused("portal %.60s: host %.60q is unknown; start targetd there, and use the name that pstorage host-id shows", p.Address, p.Host)
-			case s.lacks(h.Id, spanHosts):
-				return refused("%s", tooOld(h.Name, spanHosts))
+			case s.lacks(h.Id, neededForPaths(t)):
+				return refused("%s", tooOld(h.Name, neededForPaths(t)))
 			}
 			p.Host = h.Id
 		}

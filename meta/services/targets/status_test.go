@@ -104,6 +104,10 @@ func TestATargetThatIsToRunAndDoesNotIsToldWithTheHealth(t *testing.T) {
 		n.serves[testTarget] = &targetpb.Served{Name: testTarget, Running: true, Failure: "one address not available"}
 		n.sync()
 		is("target-portal-down", health.Degraded, "one address not available")
+		n.serves[testTarget] = &targetpb.Served{Name: testTarget, Running: true, Sessions: []*targetpb.Session{{}, {Problem: "in use", LunDown: true}}}
+		n.sync()
+		is("target-lun-down", health.Blocked, "node-a.example: in use")
+		delete(n.serves, testTarget)
 		n.follow()
 		is("", 0, "")
 		time.Sleep(silentAfter)

@@ -73,7 +73,7 @@ func (s *Service) assignment(host string, in *targetpb.SyncRequest) (*targetpb.S
 	err := s.leader.View(func(v *fsm.View) error {
 		targets, accounts := assigned(v, host, targetpb.FeaturesOf(in))
 		relays := s.relayAddresses(targets)
-		out.Revision = digest(targets, accounts, relays)
+		out.Revision = digest(v, targets, accounts, relays)
 		if out.Changed = out.Revision != in.Revision; !out.Changed {
 			return nil
 		}
@@ -119,10 +119,11 @@ func assigned(v *fsm.View, host string, features targetpb.Features) (targets []*
 // digest identifies an assignment. It hashes names with their revisions, which never repeat, so
 // equal digests mean equal assignments. It is never 0, which stands for a node that has no
 // assignment yet.
-func digest(targets []*fsmpb.Target, accounts []*fsmpb.Account, relays map[string]string) uint64 {
+func digest(v *fsm.View, targets []*fsmpb.Target, accounts []*fsmpb.Account, relays map[string]string) uint64 {
 	h := sha256.New()
 	for _, t := range targets {
 		fmt.Fprintf(h, "t %q %d\n%s", t.Name, t.Revision, relays[t.Name])
+		hashNamespaceSizes(h, v, t)
 	}
 	for _, a := range accounts {
 		fmt.Fprintf(h, "a %q %d\n", a.User, a.Revision)
