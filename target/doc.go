@@ -16,8 +16,9 @@
 // Goroutines: Volumes has one for each volume that is being opened, and those of the timers that
 // close volumes. Daemon has one for each listener.
 //
-// Registered iSCSI targets have a server of their own, beside the one for volumes. Only it serves
-// the volumes of their LUNs (LUNs), and each target has its own addresses (package registry).
+// Registered targets have an iSCSI and an NVMe server of their own, beside the one for volumes.
+// Only these serve the volumes of their LUNs (LUNs), and each target has its own addresses (package
+// registry).
 //
 // Locks: Volumes.mu guards all shared volumes. It is never held while a volume is opened or closed.
 package target

@@ -12,6 +12,7 @@ import (
 	"pstorage/blockstore"
 	"pstorage/meta/hapb"
 	"pstorage/meta/targetpb"
+	"pstorage/target/internal/nvme"
 	"pstorage/target/iscsi"
 	"pstorage/target/nbd"
 	"pstorage/target/registry"
@@ -19,7 +20,7 @@ import (
 	"pstorage/target/scsi"
 )
 
-// Registered says which registered iSCSI targets a daemon serves: those of one host.
+// Registered says which registered targets a daemon serves: those of one host.
 type Registered struct {
 	Registry       targetpb.TargetsClient
 	Host, HostName string   // name under which targets were registered before the host had an identity, and its name for people
@@ -64,6 +65,7 @@ type registeredServer struct {
 	agent   *registry.Agent
 	movable *movable // nil: nothing moves
 	protocolServer
+	subsystems protocolServer
 }
 
 // serveRegistered begins to serve the registered targets, if the configuration has any. exports is
@@ -101,14 +103,21 @@ func serveRegistered(cfg *Config, exports *nbd.Server, log *slog.Logger) *regist
 		config.Relay = node.Relay()
 	}
 	agent := registry.New(config)
+	watch := func(name string) { agent.Watch(name); f.movable.look() }
 	server := iscsi.New(iscsi.Config{
-		Catalog: r.LUNs, Targets: agent, Watch: func(name string) { agent.Watch(name); f.movable.look() },
+		Catalog: r.LUNs, Targets: agent, Watch: watch,
 		Reservations: r.Reservations, Claims: claimsOf(r.LUNs.volumes), Relay: agent.Relay, Logger: log, Registry: cfg.iscsiMetrics("registered"),
 	})
 	if node != nil {
 		node.Relay().Handle(server.ServeRelayed)
 	}
+	subsystems := nvme.New(nvme.Config{
+		Catalog: r.LUNs, Targets: agent.Subsystems(), Cluster: r.LUNs.volumes.clusterID, Watch: watch,
+		Reservations: r.Reservations, Claims: claimsOf(r.LUNs.volumes), Logger: log, Registry: cfg.Registry,
+	})
+	agent.ServeSubsystems(subsystems)
 	agent.Start(server)
+	f.subsystems = protocolServer{protocol: "nvme", server: subsystems}
 	f.agent, f.protocolServer = agent, protocolServer{protocol: "iscsi", server: server}
 	if f.movable != nil {
 		f.movable.start(agent)
@@ -123,7 +132,9 @@ func (f *registeredServer) shutdown(ctx context.Context) error {
 	}
 	f.movable.stop(ctx)
 	f.agent.Stop()
-	err := f.protocolServer.shutdown(ctx)
+	subsystems := make(chan error)
+	go func() { subsystems <- f.subsystems.shutdown(ctx) }()
+	err := errors.Join(f.protocolServer.shutdown(ctx), <-subsystems)
 	f.agent.ReportStopped()
 	return errors.Join(err, f.movable.close())
 }

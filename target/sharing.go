@@ -11,6 +11,7 @@ import (
 	"pstorage/blockstore/block"
 	"pstorage/internal/retry"
 	"pstorage/target/forward"
+	"pstorage/target/internal/reservation"
 	"pstorage/target/scsi"
 )
 
@@ -102,9 +103,12 @@ func (u *volumeHandle) Forwarding() bool {
 func (u *volumeHandle) UsedElsewhere() bool { return isUsedElsewhere(u.Device) }
 
 // Observe implements scsi.Shared.
-func (u *volumeHandle) Observe(lu *scsi.LU) (stop func()) {
+func (u *volumeHandle) Observe(lu *scsi.LU) (stop func()) { return u.ObserveSharing(lu) }
+
+// ObserveSharing is forward.Device.Observe for any kind of device.
+func (u *volumeHandle) ObserveSharing(o reservation.Observer) (stop func()) {
 	if f, ok := u.Device.(forward.Device); ok {
-		return f.Observe(lu)
+		return f.Observe(o)
 	}
 	return func() {}
 }

@@ -8,24 +8,21 @@ import (
 // errForbidden means that an initiator was removed from the target during its login.
 var errForbidden = errors.New("the initiator is no longer allowed")
 
-// NoInitiator, as the only name in TargetInfo.Initiators, admits no initiator.
-const NoInitiator = "none"
-
 // mayStay reports whether a description still has the session's initiator and, where portals can be
 // removed online, its portal.
 func (s *session) mayStay(info *TargetInfo) bool {
 	if info.Spanning {
-		if tag, served := info.portal(s.conn.LocalAddr()); !served || tag != s.tag {
+		if tag, served := info.GroupAt(s.conn.LocalAddr()); !served || tag != s.tag {
 			return false
 		}
 	}
-	return info.keeps(s.who)
+	return info.Keeps(s.who)
 }
 
 // isTaken reports whether a login would replace a session that has proved more than a name.
 func (t *target) isTaken(by *session) (taken bool) {
 	t.each(func(x *session) {
-		taken = taken || by.replaces(x) && x.who.byGroup && x.who.user != by.who.user && !x.isQuiesced()
+		taken = taken || by.replaces(x) && x.who.ByGroup && x.who.User != by.who.User && !x.isQuiesced()
 	})
 	return taken
 }
@@ -46,7 +43,7 @@ func (t *target) expel(info *TargetInfo) {
 func (s *Server) Enforced(info *TargetInfo) bool {
 	enforced := !s.halting(info.Name)
 	if t := s.targetInUse(info.Name); t != nil {
-		t.each(func(x *session) { enforced = enforced && x.mayStay(info) && x.usesOnly(info.lunsFor(x.who)) })
+		t.each(func(x *session) { enforced = enforced && x.mayStay(info) && x.usesOnly(info.LUNsFor(x.who)) })
 	}
 	return enforced
 }
@@ -57,7 +54,7 @@ func (s *session) usesOnly(luns []LUN) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	for p := range s.unclosed {
-		if !p.lun.standby && !slices.Contains(luns, p.lun) {
+		if !p.lun.Standby && !slices.Contains(luns, p.lun) {
 			return false
 		}
 	}

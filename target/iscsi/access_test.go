@@ -38,7 +38,7 @@ func TestARemovalIsEnforcedWhenItsLastCommandHasLeftTheDevice(t *testing.T) {
 }
 
 func TestNoInitiatorIsNotAName(t *testing.T) {
-	if info := (TargetInfo{Initiators: []string{NoInitiator}}); info.allows(NoInitiator) {
+	if info := (TargetInfo{Initiators: []string{NoInitiator}}); info.Allows(NoInitiator) {
 		t.Error("an initiator with that name is allowed")
 	}
 }

@@ -3,6 +3,7 @@ package iscsi
 import (
 	"slices"
 
+	"pstorage/target/internal/netio"
 	"pstorage/target/scsi"
 )
 
@@ -25,7 +26,7 @@ func (s *session) allocateBuffer(t *task, early bool) {
 			t.Refuse(scsi.TaskSetFull)
 			return
 		}
-		t.firstBurst = newDataBuffer(ourFirstBurst)
+		t.firstBurst = netio.NewBuffer(ourFirstBurst)
 	}
 	t.want = true
 	s.waiting = append(s.waiting, t)
@@ -36,7 +37,7 @@ func (s *session) allocateBuffer(t *task, early bool) {
 
 // reserve takes memory for the task's buffer if there is any.
 func (s *session) reserve(t *task) grant {
-	n := bufferSize(t.BufLen)
+	n := netio.BufferSize(t.BufLen)
 	if s.held > 0 && s.held+n > s.srv.cfg.SessionBytes && s.held > t.held {
 		return noMemory
 	}
@@ -53,7 +54,7 @@ func (s *session) reserve(t *task) grant {
 // force takes memory even if none is free. If the command's unit has far more than its share, it
 // ends the command with TASK SET FULL, and the initiator sends it again.
 func (s *session) force(t *task) {
-	n := bufferSize(t.BufLen)
+	n := netio.BufferSize(t.BufLen)
 	more := beyond(s.held+n) - beyond(s.held)
 	if more > 0 && !s.srv.budget.force(more, beyond(t.path.held+n)-beyond(t.path.held), t.path.unitShare()) {
 		t.Refuse(scsi.TaskSetFull)
@@ -70,8 +71,8 @@ func (s *session) charge(t *task, n int64) {
 }
 
 func (s *session) attachBuffer(t *task) {
-	t.buffer = newDataBuffer(t.BufLen)
-	t.Buf, t.Buffer = t.buffer.data(t.BufLen), t.buffer
+	t.buffer = netio.NewBuffer(t.BufLen)
+	t.Buf, t.Buffer = t.buffer.Data(t.BufLen), t.buffer
 }
 
 // freeBuffers frees a task's buffers. The caller holds mu, which waking other sessions does not
@@ -123,7 +124,7 @@ func (s *session) serviceTasks() {
 		}
 		t.lastData.Store(s.elapsed(s.batchTime)) // the initiator was not late: the task has waited for memory here
 		if t.firstBurst != nil {
-			copy(t.Buf, t.firstBurst.data(min(t.received, t.OutLen, ourFirstBurst)))
+			copy(t.Buf, t.firstBurst.Data(min(t.received, t.OutLen, ourFirstBurst)))
 			s.mu.Lock()
 			s.dropFirstBurst(t)
 			s.mu.Unlock()

@@ -3,6 +3,7 @@ package iscsi
 import (
 	"encoding/binary"
 
+	"pstorage/target/internal/netio"
 	"pstorage/target/scsi"
 )
 
@@ -107,7 +108,7 @@ func (s *session) buildDataIn(t *task) {
 // in the task's buffer.
 func (s *session) dataHeader(t *task) (h header, joined bool) {
 	if t.sent == 0 && t.buffer != nil {
-		h = t.buffer.b[s.headAt():][:headerSize]
+		h = t.buffer.Whole()[s.headAt():][:headerSize]
 		clear(h)
 		return h, true
 	}
@@ -118,9 +119,9 @@ func (s *session) dataHeader(t *task) (h header, joined bool) {
 // piece.
 func (s *session) headAt() int {
 	if s.params.headerDigest {
-		return headroom - headerSize - digestSize
+		return netio.Headroom - headerSize - netio.DigestSize
 	}
-	return headroom - headerSize
+	return netio.Headroom - headerSize
 }
 
 // region takes n bytes of the space for headers and digests. Successive regions are adjacent.
@@ -133,7 +134,7 @@ func (o *outbox) region(n int) []byte {
 // full reports whether there may be no room for one more PDU, which has at most three pieces:
 // header, data and digest.
 func (o *outbox) full() bool {
-	return len(o.store) > maxVectors-3 || o.used+headerSize+2*digestSize > len(o.space)
+	return len(o.store) > netio.MaxVectors-3 || o.used+headerSize+2*netio.DigestSize > len(o.space)
 }
 
 func (s *session) newHeader() header {
@@ -163,7 +164,7 @@ func (o *outbox) add(b []byte) {
 func (s *session) addHeader(h header) {
 	s.add(h)
 	if s.params.headerDigest {
-		s.add(appendDigest(s.region(digestSize)[:0], h))
+		s.add(netio.AppendDigest(s.region(netio.DigestSize)[:0], h))
 	}
 }
 
@@ -175,7 +176,7 @@ func (s *session) addSegment(b []byte) {
 
 func (s *session) addDataDigest(b []byte) {
 	if s.params.dataDigest {
-		s.add(appendDigest(s.region(digestSize)[:0], b))
+		s.add(netio.AppendDigest(s.region(netio.DigestSize)[:0], b))
 	}
 }
 
@@ -185,7 +186,7 @@ func (s *session) addData(t *task, h header, n int, joined bool) {
 	end := t.sent + n
 	buf := t.Buf[:cap(t.Buf)]
 	if t.buffer != nil {
-		buf = t.buffer.b[headroom:]
+		buf = t.buffer.Whole()[netio.Headroom:]
 	}
 	pad := padded(n)
 	clear(buf[end : t.sent+pad])
@@ -195,9 +196,9 @@ func (s *session) addData(t *task, h header, n int, joined bool) {
 		return
 	}
 	if s.params.headerDigest {
-		appendDigest(t.buffer.b[:headroom-digestSize], h)
+		netio.AppendDigest(t.buffer.Whole()[:netio.Headroom-netio.DigestSize], h)
 	}
-	s.add(t.buffer.b[s.headAt() : headroom+pad])
+	s.add(t.buffer.Whole()[s.headAt() : netio.Headroom+pad])
 	s.addDataDigest(buf[:pad])
 }
 

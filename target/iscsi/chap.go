@@ -158,7 +158,7 @@ func (c *chap) prove(answer []byte, theirs Secret, mutual *Account) ([]byte, err
 	case mutual == nil, !ok, id > 255, err != nil, len(challenge) == 0:
 		c.done = false
 		return answer, errCHAP
-	case madeByTarget(challenge), mutual.Secret.equal(theirs):
+	case madeByTarget(challenge), mutual.Secret.Equal(theirs):
 		c.done = false
 		return answer, errCHAP
 	}
@@ -169,7 +169,7 @@ func (c *chap) prove(answer []byte, theirs Secret, mutual *Account) ([]byte, err
 func (c *chap) digest(id byte, s Secret, challenge []byte) []byte {
 	h := digests[c.algorithm]()
 	h.Write([]byte{id})
-	h.Write(s.bytes)
+	h.Write(s.Bytes())
 	h.Write(challenge)
 	return h.Sum(nil)
 }

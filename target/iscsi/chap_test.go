@@ -9,6 +9,8 @@ import (
 	"slices"
 	"strings"
 	"testing"
+
+	"pstorage/target/internal/san"
 )
 
 var (
@@ -276,7 +278,7 @@ func TestTargetsThatCannotBeAreRefused(t *testing.T) {
 	short := Account{User: "u", Secret: NewSecret([]byte("eleven byte"))}
 	for what, x := range map[string]TargetInfo{
 		"no name":         {},
-		"LUN too large":   {Name: public, LUNs: []LUN{{Number: maxLUN + 1}}},
+		"LUN too large":   {Name: public, LUNs: []LUN{{Number: san.MaxLUN + 1}}},
 		"LUN twice":       {Name: public, LUNs: []LUN{{Number: 1}, {Number: 1}}},
 		"odd block size":  {Name: public, LUNs: []LUN{{BlockSize: 1024}}},
 		"portal by name":  {Name: public, Portals: []Portal{{Address: "host:3260"}}},

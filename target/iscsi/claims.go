@@ -74,7 +74,7 @@ func (p *path) knownDisk() (c content, used bool) {
 // needs none, so that a host which gives up a target can say so at once.
 func (p *path) findClaims(u *unit) (c *lunClaims, err error) {
 	s := p.sess
-	if known, used := p.knownDisk(); used && known == u.content && p.lun.standby {
+	if known, used := p.knownDisk(); used && known == u.content && p.lun.Standby {
 		return nil, nil
 	}
 	c = &lunClaims{}
@@ -90,7 +90,7 @@ func (p *path) findClaims(u *unit) (c *lunClaims, err error) {
 	}
 	c.suspicion = p.suspect(u, c)
 	c.port.Own()
-	if c.port.Found != "" && c.port.Found == c.name.Found && !p.lun.standby { // the writer has reconnected
+	if c.port.Found != "" && c.port.Found == c.name.Found && !p.lun.Standby { // the writer has reconnected
 		c.name.Own()
 	}
 	s.mu.Lock()
@@ -138,7 +138,7 @@ func (p *path) suspect(u *unit, c *lunClaims) suspicion {
 // isUnblocked reports whether the path's initiator may identify its volume without a new login.
 func (p *path) isUnblocked() bool {
 	info := p.sess.target.info.Load()
-	return slices.Contains(info.Settings[p.lun.Number].Unblocked, p.sess.who.name) &&
+	return slices.Contains(info.Settings[p.lun.Number].Unblocked, p.sess.who.Name) &&
 		slices.ContainsFunc(info.LUNs, func(l LUN) bool { return l.Number == p.lun.Number && l.Contents == p.lun.Contents })
 }
 
@@ -181,7 +181,7 @@ func (p *path) accept(at *openLUN, probes bool) {
 	c.admitted.Store(true)
 	p.saveClaim(func(ctx context.Context) error {
 		err := c.port.Replace(ctx)
-		if err == nil && probes && c.name.IsStale() && !p.lun.standby { // it may reconnect before it writes
+		if err == nil && probes && c.name.IsStale() && !p.lun.Standby { // it may reconnect before it writes
 			err = c.name.Replace(ctx)
 		}
 		return err
@@ -211,7 +211,7 @@ func (p *path) refuse(c *lunClaims, why suspicion, writes bool) {
 // calls it.
 func (p *path) isClaimed(at *openLUN, cdb []byte) bool {
 	if !p.wrote && p.met && scsi.Writes(cdb) {
-		if p.wrote = true; !p.lun.ReadOnly && !p.lun.standby {
+		if p.wrote = true; !p.lun.ReadOnly && !p.lun.Standby {
 			p.saveClaim(func(ctx context.Context) error {
 				at.claims.name.Own()
 				return at.claims.name.Replace(ctx)

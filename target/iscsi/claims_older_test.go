@@ -4,11 +4,12 @@ import (
 	"testing"
 
 	"pstorage/internal/claim"
+	"pstorage/target/internal/reservation"
 )
 
 // olderLists has the lists that a front end of 0.5 has left with each volume.
 type olderLists struct {
-	*memoryReservations
+	*reservation.Memory
 	current, stale []string
 }
 
@@ -23,7 +24,7 @@ func TestPortsThatAnOlderFrontEndHasRecordedStayProtected(t *testing.T) {
 		return (&login{initiator: "iqn.test:host", isid: [6]byte([]byte(isid))}).port()
 	}
 	store := &claim.Memory{}
-	lists := &olderLists{newMemoryReservations(), []string{port(known), port(randomISID + "first")}, []string{port(blocked)}}
+	lists := &olderLists{&reservation.Memory{}, []string{port(known), port(randomISID + "first")}, []string{port(blocked)}}
 	for _, step := range []struct {
 		volume, isid string
 		want         uint16

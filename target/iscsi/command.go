@@ -1,6 +1,7 @@
 package iscsi
 
 import (
+	"pstorage/target/internal/netio"
 	"pstorage/target/scsi"
 )
 
@@ -77,7 +78,7 @@ func (s *session) allocate() *task {
 		s.freeList = t.next
 		return t
 	}
-	if len(s.tasks) >= s.srv.cfg.Queue+maxImmediate+maxVectors {
+	if len(s.tasks) >= s.srv.cfg.Queue+maxImmediate+netio.MaxVectors {
 		return nil
 	}
 	t := &task{}
@@ -155,7 +156,7 @@ func (s *session) checkShare(t *task) {
 		return
 	}
 	s.mu.Lock()
-	full := t.path.inUse > s.srv.cfg.Queue/2 || t.BufLen > 0 && t.path.held > 0 && t.path.held+bufferSize(t.BufLen) > s.srv.cfg.SessionBytes/2
+	full := t.path.inUse > s.srv.cfg.Queue/2 || t.BufLen > 0 && t.path.held > 0 && t.path.held+netio.BufferSize(t.BufLen) > s.srv.cfg.SessionBytes/2
 	alone := s.lunsUsed < 2
 	s.mu.Unlock()
 	if full && !alone {

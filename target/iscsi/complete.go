@@ -85,7 +85,7 @@ func (t *task) reportLoss() {
 func (s *session) answer(t *task, now time.Time, told []func()) []func() {
 	s.running--
 	if t.path != nil {
-		t.path.meter.finished(t, now)
+		s.srv.metrics.finished(t, now)
 	}
 	told = append(told, t.waiters...)
 	clear(t.waiters)

@@ -35,7 +35,7 @@ func (t *task) take(data []byte) {
 // for its first burst.
 func (t *task) place() []byte {
 	if t.firstBurst != nil {
-		return t.firstBurst.data(min(t.OutLen, ourFirstBurst))
+		return t.firstBurst.Data(min(t.OutLen, ourFirstBurst))
 	}
 	return t.Buf[:t.OutLen]
 }

@@ -5,6 +5,8 @@ import (
 	"encoding/hex"
 	"io"
 	"testing"
+
+	"pstorage/target/internal/netio"
 )
 
 func TestDigestsAreThoseOfTheStandard(t *testing.T) {
@@ -17,7 +19,7 @@ func TestDigestsAreThoseOfTheStandard(t *testing.T) {
 		"43aba862": bytes.Repeat([]byte{0xff}, 32),
 		"4e79dd46": up,
 	} {
-		if got := hex.EncodeToString(appendDigest(nil, data)); got != want {
+		if got := hex.EncodeToString(netio.AppendDigest(nil, data)); got != want {
 			t.Errorf("%x: digest %s, want %s", data, got, want)
 		}
 	}
@@ -42,14 +44,14 @@ func (d *digested) send(h header, data []byte) {
 	h.setDataLen(len(data))
 	b := bytes.Clone(h)
 	if d.headerDigest {
-		b = appendDigest(b, h)
+		b = netio.AppendDigest(b, h)
 	}
 	if len(data) > 0 {
 		padding := make([]byte, padded(len(data))-len(data))
 		data = append(bytes.Clone(data), padding...)
 		b = append(b, data...)
 		if d.dataDigest {
-			b = appendDigest(b, data)
+			b = netio.AppendDigest(b, data)
 		}
 	}
 	d.spoil(b)
@@ -65,10 +67,10 @@ func (d *digested) receive() (pdu, error) {
 	}
 	more := padded(header(b).dataLen())
 	if d.dataDigest && more > 0 {
-		more += digestSize
+		more += netio.DigestSize
 	}
 	if d.headerDigest {
-		more += digestSize
+		more += netio.DigestSize
 	}
 	b = append(b, make([]byte, more)...)
 	if _, err := io.ReadFull(d.conn, b[headerSize:]); err != nil {
@@ -196,7 +198,7 @@ func TestDamagedHeaderOrCommandEndsTheSession(t *testing.T) {
 func FuzzParseWithDigests(f *testing.F) {
 	h := make(header, headerSize)
 	h.setDataLen(5)
-	f.Add(appendDigest(append(appendDigest(bytes.Clone(h), h), "hello\x00\x00\x00"...), []byte("hello\x00\x00\x00")), true, true)
+	f.Add(netio.AppendDigest(append(netio.AppendDigest(bytes.Clone(h), h), "hello\x00\x00\x00"...), []byte("hello\x00\x00\x00")), true, true)
 	f.Fuzz(func(t *testing.T, b []byte, head, data bool) {
 		p, size, err := framing{head, data}.parse(b, 1<<16)
 		if err == nil && (size > len(b) || size != 0 && len(p.data) > size) {

@@ -35,7 +35,7 @@
 // When the description of a target changes, the reader of each of its sessions adds and removes
 // paths. Only the reader changes the list.
 //
-// A session has paths only to the LUNs of its host groups (masks.go). On a host that is not the
+// A session has paths only to the LUNs of its host groups (package san). On a host that is not the
 // owner of a spanning target, the paths open no volume (standby.go), and the owner executes what
 // they relay (relayed.go).
 //
@@ -103,9 +103,7 @@
 //	session.mu          never those of two sessions at once
 //	those of scsi.LU, and budget.mu
 //
-// No lock is taken under reservationRecord.mu, which is held while the
-// reservations of a volume are loaded or saved. The fields that belong to one goroutine are grouped
-// so in session.
+// The fields that belong to one goroutine are grouped so in session.
 //
 // # What is left out
 //

@@ -1,6 +1,10 @@
 package iscsi
 
-import "errors"
+import (
+	"errors"
+
+	"pstorage/target/internal/netio"
+)
 
 // Reasons to end a connection.
 var (
@@ -15,8 +19,5 @@ var (
 	errStalled  = errors.New("the initiator did not send the data it announced")
 )
 
-// ErrInvalid means that a target's description is invalid.
-var ErrInvalid = errors.New("invalid configuration")
-
 // ErrClosed is returned by Serve after Shutdown.
-var ErrClosed = errors.New("iscsi: server closed")
+var ErrClosed = netio.ErrClosed

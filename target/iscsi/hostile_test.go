@@ -12,6 +12,7 @@ import (
 
 	"pstorage/blockstore/block"
 	"pstorage/blockstore/blocktest"
+	"pstorage/target/internal/netio"
 )
 
 // memory returns how much memory sessions hold, and how many tasks and controls they have.
@@ -36,7 +37,7 @@ func TestClientThatNeverReadsCostsBoundedMemory(t *testing.T) {
 		}
 		synctest.Wait()
 		held, tasks, _ := p.memory()
-		if held > p.cfg.SessionBytes || tasks > defaultQueue+maxImmediate+maxVectors {
+		if held > p.cfg.SessionBytes || tasks > defaultQueue+maxImmediate+netio.MaxVectors {
 			t.Errorf("%d bytes in %d tasks", held, tasks)
 		}
 		c.conn.Close()
@@ -95,7 +96,7 @@ func TestImmediateCommandsOfAClientThatNeverReadsAreBounded(t *testing.T) {
 			}
 		}()
 		synctest.Wait()
-		if _, tasks, controls := p.memory(); tasks > 8+maxImmediate+maxVectors || controls > maxControls+receiveBuffer/headerSize {
+		if _, tasks, controls := p.memory(); tasks > 8+maxImmediate+netio.MaxVectors || controls > maxControls+netio.ReceiveBuffer/headerSize {
 			t.Errorf("%d tasks, %d other replies", tasks, controls)
 		}
 		c.conn.Close()
@@ -117,7 +118,7 @@ func TestPingsOfAClientThatNeverReadsAreBounded(t *testing.T) {
 			}
 		}()
 		synctest.Wait()
-		if _, _, controls := p.memory(); controls == 0 || controls > maxControls+receiveBuffer/8000 {
+		if _, _, controls := p.memory(); controls == 0 || controls > maxControls+netio.ReceiveBuffer/8000 {
 			t.Errorf("%d replies wait", controls)
 		}
 		start := time.Now()
@@ -233,7 +234,7 @@ func TestListsForAClientThatNeverReadsAreBounded(t *testing.T) {
 			h.put(20, reservedTag)
 			h.put(24, c.cmdSN)
 			request := c.encode(h, bytes.Repeat(text("SendTargets=All"), lists))
-			go c.conn.Write(bytes.Repeat(request, receiveBuffer/len(request)))
+			go c.conn.Write(bytes.Repeat(request, netio.ReceiveBuffer/len(request)))
 			synctest.Wait()
 			if n := p.unsent(); n > 1<<20 {
 				t.Errorf("%d lists in a request: %d bytes wait to be sent", lists, n)

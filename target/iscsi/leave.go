@@ -29,7 +29,7 @@ func (s *Server) Leave(ctx context.Context, target *TargetInfo) (open []*os.File
 	if err := s.haltUnserved(ctx); err != nil {
 		return open, err
 	}
-	return open, s.awaitHalted(ctx, target.has)
+	return open, s.awaitHalted(ctx, target.Has)
 }
 
 // Cut ends the sessions of a target at once, without answers to their commands. It does not wait

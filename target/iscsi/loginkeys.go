@@ -9,6 +9,8 @@ import (
 	"strconv"
 	"strings"
 	"time"
+
+	"pstorage/target/internal/san"
 )
 
 // keys answers all keys of the collected text.
@@ -58,7 +60,7 @@ func (l *login) name(key, value string) {
 	l.names[key] = value
 	switch key {
 	case "InitiatorName":
-		if l.initiator = strings.ToLower(value); !validName(l.initiator) {
+		if l.initiator = strings.ToLower(value); !san.ValidName(l.initiator) {
 			l.failed = loginInitiatorError
 		}
 	case "SessionType":
@@ -142,18 +144,18 @@ func (l *login) admit(ctx context.Context) {
 		l.target = info.Name
 		err = info.Validate()
 	}
-	switch tag, served := info.portal(l.conn.LocalAddr()); {
+	switch tag, served := info.GroupAt(l.conn.LocalAddr()); {
 	case missing(err), err == nil && !served:
 		l.failed = loginNotFound
 	case err != nil:
 		l.srv.log.Warn("cannot look up the target", "target", l.target, "initiator", l.initiator, "err", err)
 		l.failed = loginUnavailable
-	case !info.allows(l.initiator):
+	case !info.Allows(l.initiator):
 		l.failed = loginForbidden
 	default:
 		l.info, l.tag = &info, tag
-		if l.chap.wanted = info.requiresCHAP(l.initiator); len(info.accountsOf(l.initiator)) > 0 {
-			l.accounts = func(user string) (Secret, bool) { return info.account(l.initiator, user) }
+		if l.chap.wanted = info.RequiresAuthentication(l.initiator); len(info.AccountsOf(l.initiator)) > 0 {
+			l.accounts = func(user string) (Secret, bool) { return info.SecretOf(l.initiator, user) }
 		}
 		l.mutual = func(string) *Account { return info.Mutual }
 	}
@@ -169,15 +171,15 @@ func (l *login) admitDiscovery(ctx context.Context) {
 	}
 	list = slices.Clone(list)
 	list = slices.DeleteFunc(list, func(t TargetInfo) bool {
-		_, here := t.portal(l.conn.LocalAddr())
-		return !here || !t.allows(l.initiator) || len(t.accountsOf(l.initiator)) == 0
+		_, here := t.GroupAt(l.conn.LocalAddr())
+		return !here || !t.Allows(l.initiator) || len(t.AccountsOf(l.initiator)) == 0
 	})
 	if len(list) == 0 {
 		return
 	}
 	l.accounts = func(user string) (Secret, bool) {
 		for i := range list {
-			if s, ok := list[i].account(l.initiator, user); ok {
+			if s, ok := list[i].SecretOf(l.initiator, user); ok {
 				return s, true
 			}
 		}
@@ -185,7 +187,7 @@ func (l *login) admitDiscovery(ctx context.Context) {
 	}
 	l.mutual = func(user string) *Account {
 		i := slices.IndexFunc(list, func(t TargetInfo) bool {
-			_, known := t.account(l.initiator, user)
+			_, known := t.SecretOf(l.initiator, user)
 			return known && t.Mutual != nil
 		})
 		if i < 0 {
@@ -193,15 +195,6 @@ func (l *login) admitDiscovery(ctx context.Context) {
 		}
 		return list[i].Mutual
 	}
-}
-
-// validName reports whether s has a length that is allowed for iSCSI names, and only characters
-// that print.
-func validName(s string) bool {
-	if s == "" || len(s) > 223 {
-		return false
-	}
-	return !slices.ContainsFunc([]byte(s), func(c byte) bool { return c <= ' ' || c == 0x7f || c == ',' })
 }
 
 // named reports whether the initiator has sent the names that must come with the first request.

@@ -289,7 +289,7 @@ func TestPortalsAreTheTargetsOwn(t *testing.T) {
 	info := TargetInfo{Name: public, Portals: []Portal{{Address: "192.0.2.1:3260"}, {Address: "192.0.2.2", Group: 7}},
 		Groups: []scsi.PortGroup{{Tag: 7, State: scsi.ActiveNonOptimized}}}
 	for at, want := range map[string]uint16{"192.0.2.1:3260": 1, "192.0.2.2:860": 7, "192.0.2.1:3261": 0, "192.0.2.3:3260": 0} {
-		if tag, ok := info.portal(addr(at)); tag != want || ok != (want != 0) {
+		if tag, ok := info.GroupAt(addr(at)); tag != want || ok != (want != 0) {
 			t.Errorf("%s: group %d", at, tag)
 		}
 	}

@@ -221,10 +221,10 @@ func functionResponse(failed bool) byte {
 
 // mayDisturb reports whether the path's initiator may end the tasks of others. It may not if it has
 // only read access, or means another volume.
-func (p *path) mayDisturb() bool { return !p.replaced.Load() && !p.lun.observer }
+func (p *path) mayDisturb() bool { return !p.replaced.Load() && !p.lun.Observer }
 
 // isOpenElsewhere reports whether other sessions may have tasks at the volume of an unopened path.
-func (p *path) isOpenElsewhere() bool { return p.lun.standby || p.sess.srv.isOpen(p.lun.Volume) }
+func (p *path) isOpenElsewhere() bool { return p.lun.Standby || p.sess.srv.isOpen(p.lun.Volume) }
 
 // clear ends all tasks of a logical unit, resets it or notifies the other nexuses, and calls done.
 // by and from are nil for a relayed request.
@@ -286,7 +286,7 @@ func (s *session) unitsToReset() (units []*unit, complete bool) {
 	for _, p := range s.paths {
 		switch at := p.openLUN.Load(); {
 		case !p.mayDisturb():
-		case !p.lun.standby:
+		case !p.lun.Standby:
 			volumes[p.lun.Volume] = true
 		case at != nil:
 			units = append(units, at.unit)

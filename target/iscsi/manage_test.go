@@ -6,6 +6,7 @@ import (
 	"testing"
 	"testing/synctest"
 
+	"pstorage/target/internal/reservation"
 	"pstorage/target/scsi"
 )
 
@@ -367,7 +368,7 @@ func TestLogoutWhileTheServerStopsHoldsNothingUp(t *testing.T) {
 
 // slowStore commits only when it is allowed to.
 type slowStore struct {
-	*memoryReservations
+	*reservation.Memory
 	may chan struct{} // closed when it may; nil: at once
 }
 
@@ -375,7 +376,7 @@ func (s *slowStore) Save(volume [16]byte, state scsi.ReservationState) error {
 	if s.may != nil {
 		<-s.may
 	}
-	return s.memoryReservations.Save(volume, state)
+	return s.Memory.Save(volume, state)
 }
 
 // reserveOut sends PERSISTENT RESERVE OUT, for the type WRITE EXCLUSIVE - REGISTRANTS ONLY.
@@ -389,7 +390,7 @@ func (c *client) reserveOut(action, key, serviceKey byte) {
 // not register the host again.
 func TestAHostThatIsFencedRegistersNoMore(t *testing.T) {
 	const registerIgnore, preemptAbort = 6, 5
-	store := &slowStore{memoryReservations: newMemoryReservations()}
+	store := &slowStore{Memory: &reservation.Memory{}}
 	within(t, Config{Reservations: store}, func(t *testing.T, p *portal) {
 		fenced, c := p.session(), p.named("second")
 		fenced.reserveOut(registerIgnore, 0, 1)

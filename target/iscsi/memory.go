@@ -1,60 +1,10 @@
 package iscsi
 
 import (
-	"math/bits"
 	"slices"
 	"sync"
 	"sync/atomic"
 )
-
-// headroom is space before the data of a buffer. It has room for the header of a Data-In PDU, so
-// that header and data go out as one piece.
-const headroom = headerSize + digestSize + 12 // data begins at a multiple of 64
-
-// minClass and maxClass: the smallest buffer holds 4 KiB of data, the largest 32 MiB, in powers of
-// two.
-const (
-	minClass = 12
-	maxClass = 25
-)
-
-// dataBuffer is a buffer from the pool: headroom, data, and room for padding. It returns to the
-// pool when the last reference is released.
-type dataBuffer struct {
-	b     []byte
-	class int
-	refs  atomic.Int32
-}
-
-// data returns the first n bytes behind the headroom.
-func (s *dataBuffer) data(n int) []byte { return s.b[headroom : headroom+n : headroom+n] }
-
-var pools [maxClass + 1]sync.Pool
-
-// newDataBuffer returns a buffer for n bytes of data. Its content is undefined.
-func newDataBuffer(n int) *dataBuffer {
-	class := max(bits.Len(uint(max(n, 1)-1)), minClass)
-	s, ok := pools[class].Get().(*dataBuffer)
-	if !ok {
-		s = &dataBuffer{b: make([]byte, headroom+1<<class+4), class: class}
-	}
-	s.refs.Store(1)
-	return s
-}
-
-// Retain and Release implement block.Buffer.
-func (s *dataBuffer) Retain() { s.refs.Add(1) }
-
-func (s *dataBuffer) Release() {
-	if s.refs.Add(-1) == 0 {
-		pools[s.class].Put(s)
-	}
-}
-
-// bufferSize returns the size of a buffer for n bytes, as it is charged.
-func bufferSize(n int) int64 {
-	return 1 << max(bits.Len(uint(max(n, 1)-1)), minClass)
-}
 
 // guaranteed is how much memory a session may always use, so that no other session can starve it.
 const guaranteed = 1 << 20

@@ -2,6 +2,8 @@ package iscsi
 
 import (
 	"time"
+
+	"pstorage/target/internal/netio"
 )
 
 // writeTimeout is how long an initiator may accept no data before its connection is closed.
@@ -63,8 +65,8 @@ type outbox struct {
 
 func (o *outbox) init(s *session) {
 	o.signal, o.quit, o.writerEnd = make(chan struct{}, 1), make(chan struct{}), make(chan struct{})
-	o.store = make([][]byte, 0, maxVectors)
-	o.space = make([]byte, maxVectors*(headerSize+2*digestSize))
+	o.store = make([][]byte, 0, netio.MaxVectors)
+	o.space = make([]byte, netio.MaxVectors*(headerSize+2*netio.DigestSize))
 	go s.writer()
 }
 
@@ -172,7 +174,7 @@ func (s *session) write(wait bool) (int, error) {
 	}
 	switch {
 	case s.sock != nil:
-		return s.sock.write(s.pieces, wait)
+		return s.sock.Write(s.pieces, wait)
 	case wait:
 		return s.conn.Write(s.pieces[0])
 	}

@@ -1,6 +1,11 @@
 package iscsi
 
-import "encoding/binary"
+import (
+	"encoding/binary"
+
+	"pstorage/target/internal/netio"
+	"pstorage/target/internal/san"
+)
 
 // Opcodes of PDUs (RFC 7143, 11.2.1.2).
 const (
@@ -101,10 +106,10 @@ func (f framing) parse(b []byte, limit int) (p pdu, size int, err error) {
 	head := headerSize + h.ahsLen()
 	size = head
 	if f.headerDigest {
-		if size += digestSize; len(b) < size {
+		if size += netio.DigestSize; len(b) < size {
 			return p, 0, nil
 		}
-		if !digestMatches(b[head:], b[:head]) { // no field of the header can be trusted
+		if !netio.DigestMatches(b[head:], b[:head]) { // no field of the header can be trusted
 			return p, 0, errDigest
 		}
 	}
@@ -114,13 +119,13 @@ func (f framing) parse(b []byte, limit int) (p pdu, size int, err error) {
 	}
 	end := at + padded(n)
 	if size = end; f.dataDigest && n > 0 {
-		size += digestSize
+		size += netio.DigestSize
 	}
 	if len(b) < size {
 		return p, 0, nil
 	}
 	p.header, p.ahs, p.data = h, b[headerSize:head], b[at:at+n]
-	p.damaged = f.dataDigest && n > 0 && !digestMatches(b[end:], b[at:end])
+	p.damaged = f.dataDigest && n > 0 && !netio.DigestMatches(b[end:], b[at:end])
 	return p, size, nil
 }
 
@@ -151,5 +156,5 @@ func lunNumber(v uint64) (n int, ok bool) {
 		return 0, false
 	}
 	// libiscsi sends a LUN above 255 as a plain number, without the bit for flat addressing.
-	return int(first & maxLUN), first>>14 <= 1
+	return int(first & san.MaxLUN), first>>14 <= 1
 }

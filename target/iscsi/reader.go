@@ -8,8 +8,6 @@ import (
 )
 
 const (
-	// receiveBuffer holds the longest PDU that is accepted, and many short ones.
-	receiveBuffer = ourSegment + 64<<10
 	// maxImmediate is how many commands outside the CmdSN window may be outstanding.
 	maxImmediate = 16
 	// maxControls is how many replies to requests that are not SCSI commands may wait to be sent.
@@ -36,7 +34,7 @@ func (s *session) receiveOnce() error {
 	if err := s.waitForControls(); err != nil {
 		return err
 	}
-	n, err := s.receiver.fill()
+	n, err := s.receiver.Fill()
 	if n > 0 {
 		s.lastSeen.Store(s.elapsed(s.now()))
 	}
@@ -73,7 +71,7 @@ func (s *session) handle() error {
 
 // sole reports whether the initiator has only one command under way, which has just become ready.
 func (s *session) sole() bool {
-	if len(s.dirty) != 1 || s.head != s.tail {
+	if len(s.dirty) != 1 || len(s.receiver.Unread()) > 0 {
 		return false
 	}
 	s.mu.Lock()
@@ -83,14 +81,14 @@ func (s *session) sole() bool {
 
 func (s *session) pdus() error {
 	for {
-		p, size, err := s.params.parse(s.rx[s.head:s.tail], ourSegment)
+		p, size, err := s.params.parse(s.receiver.Unread(), ourSegment)
 		if err != nil {
 			return err
 		}
 		if size == 0 {
 			break
 		}
-		s.head += size
+		s.receiver.Skip(size)
 		if s.leaving {
 			continue
 		}
@@ -98,18 +96,8 @@ func (s *session) pdus() error {
 			return err
 		}
 	}
-	s.compact()
+	s.receiver.Compact()
 	return nil
-}
-
-// compact moves the rest of the buffer's content to its front.
-func (s *session) compact() {
-	if s.head == s.tail {
-		s.head, s.tail = 0, 0
-	} else if s.head > 0 {
-		s.tail = copy(s.rx, s.rx[s.head:s.tail])
-		s.head = 0
-	}
 }
 
 // pdu handles one PDU. A command with damaged data ends the session, as it cannot be recovered at
@@ -198,7 +186,7 @@ func (s *session) waitForControls() error {
 		s.drained.Wait()
 	}
 	s.waitsForControls = false
-	s.soon = s.inUse == 0
+	s.receiver.Soon = s.inUse == 0
 	if s.broken {
 		return net.ErrClosed
 	}

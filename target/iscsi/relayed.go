@@ -11,6 +11,7 @@ import (
 
 	"pstorage/blockstore/block"
 	"pstorage/target/forward/forwardpb"
+	"pstorage/target/internal/san"
 	"pstorage/target/scsi"
 )
 
@@ -25,7 +26,7 @@ type relayed struct {
 	*forwardpb.Relayed
 	expires time.Time
 	info    TargetInfo
-	who     principal
+	who     san.Principal
 	lun     LUN
 }
 
@@ -66,14 +67,14 @@ func (r *relayed) authorize(ctx context.Context, targets Targets) (err error) {
 		return cmp.Or(err, errNotOwner)
 	}
 	name, isid, _ := strings.Cut(r.Port, ",i,0x")
-	r.who = r.info.principal(name, r.Account)
-	r.who.id = r.AccountId
-	isPort := validName(name) && len(isid) == hex.EncodedLen(len(SessionInfo{}.ISID))
-	isRemote := slices.ContainsFunc(r.info.Portals, func(p Portal) bool { return p.Remote && uint32(p.tag()) == r.Tag })
-	if !isPort || !isRemote || !r.info.keeps(r.who) || len(r.info.Accounts) > 0 && r.Account == "" {
+	r.who = r.info.Principal(name, r.Account)
+	r.who.AccountID = r.AccountId
+	isPort := san.ValidName(name) && len(isid) == hex.EncodedLen(len(SessionInfo{}.ISID))
+	isRemote := slices.ContainsFunc(r.info.Portals, func(p Portal) bool { return p.Remote && uint32(p.Tag()) == r.Tag })
+	if !isPort || !isRemote || !r.info.Keeps(r.who) || len(r.info.Accounts) > 0 && r.Account == "" {
 		return errNoPath
 	}
-	l, sees := r.info.lunFor(r.who, int(r.Lun))
+	l, sees := r.info.LUNFor(r.who, int(r.Lun))
 	if r.lun = l; !sees || l.Contents != r.File {
 		return errNoPath
 	}
@@ -92,7 +93,7 @@ func (r *relayed) execute(u *unit, reply *forwardpb.RelayReply) error {
 		return r.command(u, reply)
 	case forwardpb.Relayed_LOAD_RECOGNITION, forwardpb.Relayed_SAVE_RECOGNITION: // to a host of 0.5, nothing is recorded
 	case forwardpb.Relayed_CLEAR_TASKS, forwardpb.Relayed_RESET:
-		if r.lun.observer {
+		if r.lun.Observer {
 			return errNoPath
 		}
 		done := make(chan error, 1)
@@ -105,7 +106,7 @@ func (r *relayed) execute(u *unit, reply *forwardpb.RelayReply) error {
 }
 
 func (r *relayed) command(u *unit, reply *forwardpb.RelayReply) error {
-	port := portOf(r.who, r.Port, r.info.spelled(), uint16(r.Tag), r.lun)
+	port := portOf(r.who, r.Port, r.info.Spelled(), uint16(r.Tag), r.lun)
 	port.Groups = r
 	c := scsi.Command{Out: r.Data, InMax: int(min(r.MaxIn, block.MaxTransfer))}
 	copy(c.CDB[:], r.Cdb)

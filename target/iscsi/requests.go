@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"pstorage/internal/retry"
+	"pstorage/target/internal/san"
 )
 
 // nopOut answers a ping with the ping's data, unless too many replies wait to be read. A NOP-Out
@@ -224,7 +225,7 @@ func (s *session) sendTargets(b []byte, value string) []byte {
 		return appendPair(b, "SendTargets", reject)
 	}
 	for i := range list {
-		if t := &list[i]; (value == "All" && !t.Unlisted || strings.EqualFold(value, t.Name) || strings.EqualFold(value, t.spelled())) && s.visible(t) {
+		if t := &list[i]; (value == "All" && !t.Unlisted || strings.EqualFold(value, t.Name) || strings.EqualFold(value, t.Spelled())) && s.visible(t) {
 			b = s.appendTarget(b, t)
 		}
 	}
@@ -233,7 +234,7 @@ func (s *session) sendTargets(b []byte, value string) []byte {
 
 // isName reports whether s has the form of an iSCSI name (RFC 7143, 4.2.7).
 func isName(s string) bool {
-	if len(s) < 4 || !validName(s) {
+	if len(s) < 4 || !san.ValidName(s) {
 		return false
 	}
 	switch strings.ToLower(s[:4]) {
@@ -249,11 +250,11 @@ func (s *session) visible(t *TargetInfo) bool {
 	if s.target != nil && s.target.name == t.Name {
 		return true
 	}
-	if _, here := t.portal(s.conn.LocalAddr()); !here || !t.allows(s.who.name) {
+	if _, here := t.GroupAt(s.conn.LocalAddr()); !here || !t.Allows(s.who.Name) {
 		return false
 	}
-	_, known := t.account(s.who.name, s.who.user)
-	return known || !t.requiresCHAP(s.who.name)
+	_, known := t.SecretOf(s.who.Name, s.who.User)
+	return known || !t.RequiresAuthentication(s.who.Name)
 }
 
 // stripZone removes the interface from a link-local address: it is an interface of this host, and
@@ -268,7 +269,7 @@ func stripZone(address string) string {
 // appendTarget names a target and its addresses: its portals or, if it has none of its own, the
 // address that the initiator has connected to.
 func (s *session) appendTarget(b []byte, t *TargetInfo) []byte {
-	b = appendPair(b, "TargetName", t.spelled())
+	b = appendPair(b, "TargetName", t.Spelled())
 	local := stripZone(s.conn.LocalAddr().String())
 	if len(t.Portals) == 0 {
 		return appendPair(b, "TargetAddress", local+",1")
@@ -282,7 +283,7 @@ func (s *session) appendTarget(b []byte, t *TargetInfo) []byte {
 		if _, _, err := net.SplitHostPort(address); err != nil {
 			address = net.JoinHostPort(address, port)
 		}
-		b = appendPair(b, "TargetAddress", fmt.Sprintf("%s,%d", address, p.tag()))
+		b = appendPair(b, "TargetAddress", fmt.Sprintf("%s,%d", address, p.Tag()))
 	}
 	return b
 }

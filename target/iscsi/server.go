@@ -3,20 +3,17 @@ package iscsi
 import (
 	"cmp"
 	"context"
-	"errors"
 	"log/slog"
 	"net"
-	"slices"
 	"sync"
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
 
 	"pstorage/blockstore/block"
-	"pstorage/cs/wire/polling"
 	"pstorage/internal/claim"
-	"pstorage/internal/openfiles"
-	"pstorage/internal/retry"
+	"pstorage/target/internal/netio"
+	"pstorage/target/internal/reservation"
 	"pstorage/target/scsi"
 )
 
@@ -94,7 +91,7 @@ func (c *Config) setDefaults() {
 		c.Claims = &claim.Memory{}
 	}
 	if c.Reservations == nil {
-		c.Reservations = newMemoryReservations()
+		c.Reservations = &reservation.Memory{}
 	}
 }
 
@@ -105,22 +102,19 @@ type Server struct {
 	metrics  *metrics
 	budget   budget
 	overflow overflow
-	records  sync.Map // *reservationRecord, by volume id
+	acceptor netio.Acceptor
+	records  reservation.Guard
 	claims   claim.Tracker
 	ctx      context.Context // ends with Shutdown
 	cancel   context.CancelFunc
 
-	mu        sync.Mutex
-	closed    bool
-	listeners map[net.Listener]struct{}
-	conns     map[net.Conn]struct{}
-	sessions  map[uint16]*session     // by TSIH
-	targets   map[string]*target      // in use, by name
-	units     map[string]*unit        // open ones, by volume
-	working   map[*unit]chan struct{} // units whose LUs work in the background; closed when that work has ended
-	pending   []net.Conn              // in the login phase, oldest first
-	lastTSIH  uint16
-	wg        sync.WaitGroup // connections
+	mu       sync.Mutex
+	closed   bool
+	sessions map[uint16]*session     // by TSIH
+	targets  map[string]*target      // in use, by name
+	units    map[string]*unit        // open ones, by volume
+	working  map[*unit]chan struct{} // units whose LUs work in the background; closed when that work has ended
+	lastTSIH uint16
 }
 
 // New makes a server. It serves nothing until Serve is called.
@@ -128,9 +122,9 @@ func New(cfg Config) *Server {
 	cfg.setDefaults()
 	s := &Server{
 		cfg: cfg, log: cfg.Logger, metrics: newMetrics(cfg.Registry),
-		listeners: map[net.Listener]struct{}{}, conns: map[net.Conn]struct{}{},
 		sessions: map[uint16]*session{}, targets: map[string]*target{}, units: map[string]*unit{}, working: map[*unit]chan struct{}{},
 	}
+	s.acceptor = netio.Acceptor{Connections: cfg.Connections, Logins: cfg.Logins, Handle: s.connection, Refused: s.metrics.refused.Inc, Log: s.log}
 	s.claims.Store = cfg.Claims
 	s.budget.free = cfg.TotalBytes
 	s.overflow.free.Store(cfg.TotalBytes / 2)
@@ -139,95 +133,14 @@ func New(cfg Config) *Server {
 }
 
 // Serve accepts connections until Shutdown, and then returns ErrClosed. It closes the listener.
-func (s *Server) Serve(l net.Listener) error {
-	if !s.addListener(l) {
-		l.Close()
-		return ErrClosed
-	}
-	defer s.removeListener(l)
-	guarded := openfiles.Guard(l, s.log)
-	backoff := retry.NewBackoff(5*time.Millisecond, time.Second)
-	for {
-		c, err := guarded.Accept()
-		switch {
-		case s.ctx.Err() != nil:
-			if err == nil {
-				c.Close()
-			}
-			return ErrClosed
-		case errors.Is(err, net.ErrClosed):
-			return err
-		case err != nil: // such as a connection that is closed already
-			wait := backoff.NextBackOff()
-			s.log.Warn("accept failed", "err", err, "retry", wait)
-			if !retry.Wait(s.ctx.Done(), wait) {
-				return ErrClosed
-			}
-		default:
-			backoff.Reset()
-			s.serveConn(polling.Take(c))
-		}
-	}
-}
-
-func (s *Server) addListener(l net.Listener) bool {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	if s.closed {
-		return false
-	}
-	s.listeners[l] = struct{}{}
-	return true
-}
-
-func (s *Server) removeListener(l net.Listener) {
-	l.Close()
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	delete(s.listeners, l)
-}
-
-// serveConn starts a connection's goroutine, unless there are too many connections.
-func (s *Server) serveConn(c net.Conn) {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	if s.closed || len(s.conns) >= s.cfg.Connections {
-		s.metrics.refused.Inc()
-		c.Close()
-		return
-	}
-	s.conns[c] = struct{}{}
-	if s.pending = append(s.pending, c); len(s.pending) > s.cfg.Logins { // close the oldest: the newest may be a proper login
-		s.metrics.refused.Inc()
-		s.pending[0].Close()
-		s.pending = slices.Delete(s.pending, 0, 1)
-	}
-	s.wg.Add(1)
-	go s.connection(c)
-}
-
-// loggedIn ends a connection's login phase.
-func (s *Server) loggedIn(c net.Conn) {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	if i := slices.Index(s.pending, c); i >= 0 {
-		s.pending = slices.Delete(s.pending, i, i+1)
-	}
-}
+func (s *Server) Serve(l net.Listener) error { return s.acceptor.Serve(l) }
 
 // connection serves a connection: login, session, end.
 func (s *Server) connection(c net.Conn) {
-	defer s.wg.Done()
-	defer func() {
-		c.Close()
-		s.mu.Lock()
-		defer s.mu.Unlock()
-		delete(s.conns, c)
-	}()
 	log := s.log.With("peer", c.RemoteAddr().String())
 	l := &login{srv: s, conn: c}
 	err := s.login(l)
-	s.loggedIn(c)
+	s.acceptor.LoggedIn(c)
 	if err != nil {
 		s.metrics.loginFailures.Inc()
 		log.Info("login failed", "initiator", l.initiator, "target", l.target, "err", err)
@@ -259,25 +172,11 @@ func (s *Server) login(l *login) error {
 // device are awaited even then, in the background.
 func (s *Server) Shutdown(ctx context.Context) error {
 	s.stop()
-	done := make(chan struct{})
-	go func() {
+	return s.acceptor.Wait(ctx, func() {
 		all := func(string) bool { return true }
 		s.halt(all)
 		_ = s.awaitHalted(context.Background(), all)
-		s.wg.Wait()
-		close(done)
-	}()
-	select {
-	case <-done:
-		return nil
-	case <-ctx.Done():
-	}
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	for c := range s.conns {
-		c.Close()
-	}
-	return ctx.Err()
+	})
 }
 
 func (s *Server) stop() {
@@ -285,9 +184,7 @@ func (s *Server) stop() {
 	defer s.mu.Unlock()
 	s.closed = true
 	s.cancel()
-	for l := range s.listeners {
-		l.Close()
-	}
+	s.acceptor.Stop()
 	for _, sess := range s.sessions {
 		sess.stopGently()
 	}

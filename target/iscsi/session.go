@@ -12,6 +12,8 @@ import (
 	"time"
 
 	"pstorage/cs/wire/handoff"
+	"pstorage/target/internal/netio"
+	"pstorage/target/internal/san"
 	"pstorage/target/scsi"
 )
 
@@ -39,9 +41,9 @@ type task struct {
 	inWindow bool // takes a place in the CmdSN window
 	began    time.Time
 
-	buffer *dataBuffer // the buffer
-	held   int64       // memory taken for it
-	want   bool        // waits for memory
+	buffer *netio.Buffer // the buffer
+	held   int64         // memory taken for it
+	want   bool          // waits for memory
 
 	// data-out; used by the reader alone
 	received    int    // bytes received
@@ -49,9 +51,9 @@ type task struct {
 	dataSN      uint32 // next one of this sequence
 	ttt         uint32 // of the R2T; reservedTag: the data are unsolicited
 	r2tSN       uint32
-	unsolicited bool         // unsolicited data are still to come
-	lastData    atomic.Int64 // age of the session when data came last
-	firstBurst  *dataBuffer  // unsolicited data that came before there was memory
+	unsolicited bool          // unsolicited data are still to come
+	lastData    atomic.Int64  // age of the session when data came last
+	firstBurst  *netio.Buffer // unsolicited data that came before there was memory
 	collected   bool
 
 	// data-in; used by the goroutine that sends
@@ -70,12 +72,12 @@ type session struct {
 	srv      *Server
 	log      *slog.Logger
 	conn     net.Conn
-	sock     *socket // nil: not a socket
+	sock     *netio.Socket // nil: not a socket
 	params   params
 	port     string
 	isid     [6]byte
 	tag      uint16 // of the target port group
-	who      principal
+	who      san.Principal
 	claimant string // the session's port in its claims
 	tsih     uint16
 	cid      uint16
@@ -91,7 +93,7 @@ type session struct {
 	pool handoff.Team // reads the connection
 
 	// used by the reader alone
-	receiver
+	receiver     netio.Receiver
 	role         role
 	dirty        []*path // with requests to submit
 	lastTTT      uint32
@@ -144,13 +146,13 @@ const tableSize = 256 // a power of two
 func newSession(l *login, tgt *target) *session {
 	s := &session{
 		srv: l.srv, log: l.srv.log, conn: l.conn, params: l.params, port: l.port(), isid: l.isid,
-		tag: l.tag, who: principal{name: l.initiator, user: l.chap.user}, cid: l.cid, target: tgt, resumed: l.resumed,
+		tag: l.tag, who: san.Principal{Name: l.initiator, User: l.chap.user}, cid: l.cid, target: tgt, resumed: l.resumed,
 		quiesced: make(chan struct{}), done: make(chan struct{}), now: time.Now, since: time.Now(), abandon: func() {}, paths: map[int]*path{},
 		unclosed: map[*path]struct{}{}, claims: sessionClaims{known: map[int]content{}},
 	}
 	s.params.settle()
 	if tgt != nil {
-		s.who, s.claimant = l.info.principal(l.initiator, l.chap.user), claimantOf(l.info, s.port, s.tag)
+		s.who, s.claimant = l.info.Principal(l.initiator, l.chap.user), claimantOf(l.info, s.port, s.tag)
 	}
 	s.drained.L = &s.mu
 	return s
@@ -164,7 +166,7 @@ const openTimeout = 3 * time.Second
 func (s *session) openPaths(ctx context.Context) (err error) {
 	s.mu.Lock()
 	info := s.target.info.Load() // under mu, as in updateLUNs
-	luns := info.lunsFor(s.who)
+	luns := info.LUNsFor(s.who)
 	s.role.standby = info.Standby
 	first := make(chan error, len(luns))
 	for _, l := range luns {
@@ -199,11 +201,11 @@ func (s *session) openPaths(ctx context.Context) (err error) {
 
 // begin takes the connection over from the login.
 func (s *session) begin(l *login) {
-	s.sock = newSocket(s.conn)
+	s.sock = netio.NewSocket(s.conn)
 	s.expCmdSN, s.statSN, s.lastStamped = l.cmdSN, l.statSN, l.statSN-1
 	s.role.first = l.statSN
 	s.maxCmdSN = s.expCmdSN + uint32(s.srv.cfg.Queue) - 1
-	s.receiver.init(s.conn)
+	s.receiver.Init(s.conn)
 	s.outbox.init(s)
 	s.lastSeen.Store(s.elapsed(s.now()))
 	if s.serviceNeeded.Load() { // the login has reset the deadline that was to wake the reader

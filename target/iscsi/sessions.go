@@ -3,23 +3,10 @@ package iscsi
 import (
 	"context"
 	"fmt"
+	"maps"
 	"slices"
 	"strings"
-	"time"
 )
-
-// SessionInfo describes a session with a target.
-type SessionInfo struct {
-	Initiator string // its iSCSI name
-	ISID      [6]byte
-	Address   string // address of the initiator
-	Portal    string // address that the initiator has connected to
-	Account   string // that the initiator has authenticated itself with (CHAP); empty: none
-	Since     time.Time
-	Problem   string // why the initiator cannot use some LUNs; empty: it can use all
-	// Former has, by LUN, the Contents that the initiator has used there and the LUN no longer has.
-	Former map[int]uint64
-}
 
 // Sessions returns the sessions of a target, the oldest first, including those that are about to be
 // logged in. The name is TargetInfo.Name.
@@ -45,8 +32,20 @@ func (s *Server) Sessions(target string) (list []SessionInfo) {
 func (s *session) describe() SessionInfo {
 	info := s.target.info.Load()
 	former := s.formerDisks(info)
-	return SessionInfo{Initiator: s.who.name, ISID: s.isid, Address: s.conn.RemoteAddr().String(), Portal: s.conn.LocalAddr().String(),
-		Account: s.who.user, Since: s.since, Problem: s.problem(info, former), Former: former}
+	return SessionInfo{Initiator: s.who.Name, ISID: s.isid, Address: s.conn.RemoteAddr().String(), Portal: s.conn.LocalAddr().String(),
+		Account: s.who.User, Since: s.since, Problem: s.problem(info, former), Failure: s.failure(), Former: former}
+}
+
+// failure describes the first LUN whose volume cannot be opened.
+func (s *session) failure() string {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	for _, number := range slices.Sorted(maps.Keys(s.paths)) {
+		if text := s.paths[number].failure.Load(); text != nil {
+			return *text
+		}
+	}
+	return ""
 }
 
 // formerDisks returns SessionInfo.Former.
@@ -83,7 +82,7 @@ func (s *session) problem(info *TargetInfo, former map[int]uint64) string {
 		}
 	}
 	if len(blocked) == 0 {
-		if g := info.unauthenticated(s.who); g != nil {
+		if g := info.Unauthenticated(s.who); g != nil {
 			return "the session lacks the rights of host group " + g.Name + " because it has not authenticated with that group's CHAP account"
 		}
 		return ""
@@ -113,12 +112,12 @@ func (s *Server) Drain(ctx context.Context, target *TargetInfo) error {
 	if err := s.haltUnserved(ctx); err != nil {
 		return err
 	}
-	return s.awaitHalted(ctx, target.has)
+	return s.awaitHalted(ctx, target.Has)
 }
 
 // lunIDs lists the session's LUNs in the eight-byte form, sorted, except those that are blocked.
 func (s *session) lunIDs() (ids []uint64) {
-	luns := s.target.info.Load().lunsFor(s.who)
+	luns := s.target.info.Load().LUNsFor(s.who)
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	for _, l := range luns {

@@ -6,12 +6,14 @@ import (
 	"errors"
 	"reflect"
 	"slices"
+	"strings"
 	"sync"
 	"testing"
 	"testing/synctest"
 	"time"
 
 	"pstorage/blockstore/block"
+	"pstorage/target/internal/reservation"
 	"pstorage/target/scsi"
 )
 
@@ -223,7 +225,7 @@ func TestDiscoveryShowsWhatIsServedAtItsAddress(t *testing.T) {
 
 // forgetful is a store of reservations that cannot be loaded for a while.
 type forgetful struct {
-	*memoryReservations
+	*reservation.Memory
 	mu  sync.Mutex
 	err error
 }
@@ -234,7 +236,7 @@ func (f *forgetful) Load(volume [16]byte) (scsi.ReservationState, error) {
 	if f.err != nil {
 		return scsi.ReservationState{}, f.err
 	}
-	return f.memoryReservations.Load(volume)
+	return f.Memory.Load(volume)
 }
 
 func (f *forgetful) fail(err error) {
@@ -244,7 +246,7 @@ func (f *forgetful) fail(err error) {
 }
 
 func TestLUNWhoseReservationsAreNotKnownIsBusyUntilTheyAre(t *testing.T) {
-	store := &forgetful{memoryReservations: newMemoryReservations()}
+	store := &forgetful{Memory: &reservation.Memory{}}
 	within(t, Config{Targets: registry(t), Reservations: store}, func(t *testing.T, p *portal) {
 		open := p.client() // has LUN 0 open
 		open.login("InitiatorName=iqn.test:chosen", "TargetName=iqn.2014-04.com.pstorage:chosen")
@@ -273,7 +275,7 @@ func TestLUNWhoseReservationsAreNotKnownIsBusyUntilTheyAre(t *testing.T) {
 // volume's lease.
 func TestAUnitInWhosePlaceIsAnotherKeepsNothing(t *testing.T) {
 	const registerIgnore = 6
-	store := newMemoryReservations()
+	store := &reservation.Memory{}
 	within(t, Config{Reservations: store}, func(t *testing.T, p *portal) {
 		old := p.session()
 		old.reserveOut(registerIgnore, 0, 1)
@@ -292,11 +294,33 @@ func TestAUnitInWhosePlaceIsAnotherKeepsNothing(t *testing.T) {
 		var id [16]byte
 		copy(id[:], "disk")
 		var keys []uint64
-		for _, r := range store.m[id].Registrations {
+		state, _ := store.Load(id)
+		for _, r := range state.Registrations {
 			keys = append(keys, r.Key)
 		}
 		if !slices.Equal(keys, []uint64{1, 2}) {
 			t.Errorf("keys %d are kept", keys)
+		}
+	})
+}
+
+func TestASessionReportsAVolumeThatCannotBeOpened(t *testing.T) {
+	within(t, Config{Targets: registry(t)}, func(t *testing.T, p *portal) {
+		disk := p.shelf.devs["disk"]
+		put := func(d block.Device) {
+			p.shelf.mu.Lock()
+			defer p.shelf.mu.Unlock()
+			p.shelf.devs["disk"] = d
+		}
+		put(nil)
+		p.client().login(publicKeys...)
+		if got := p.Sessions(public)[0].Failure; !strings.HasPrefix(got, "LUN 0: cannot open volume disk") {
+			t.Errorf("the session reports %q", got)
+		}
+		put(disk)
+		time.Sleep(2 * firstReopenDelay)
+		if got := p.Sessions(public)[0].Failure; got != "" {
+			t.Errorf("with the volume open, the session reports %q", got)
 		}
 	})
 }

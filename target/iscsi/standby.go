@@ -47,8 +47,8 @@ func (p *path) openStandby() (*unit, error) {
 // send relays a request on behalf of the path.
 func (in *standIn) send(r *forwardpb.Relayed) (*forwardpb.RelayReply, error) {
 	s, l := in.path.sess, in.path.lun
-	r.Target, r.Tag, r.Port, r.Account, r.Lun, r.File = s.target.name, uint32(s.tag), s.port, s.who.user, uint32(l.Number), l.Contents
-	r.AccountId = s.who.id
+	r.Target, r.Tag, r.Port, r.Account, r.Lun, r.File = s.target.name, uint32(s.tag), s.port, s.who.User, uint32(l.Number), l.Contents
+	r.AccountId = s.who.AccountID
 	reply, err := s.srv.cfg.Relay(s.srv.ctx, r)
 	if reply.GetRefusal() != "" {
 		err = fmt.Errorf("%w: %s", errNotRelayed, reply.Refusal)
@@ -154,7 +154,7 @@ func (t *target) standBy(ctx context.Context) error {
 		x.mu.Lock()
 		defer x.mu.Unlock()
 		for p := range x.unclosed {
-			if !p.lun.standby {
+			if !p.lun.Standby {
 				active = append(active, p)
 			}
 		}

@@ -15,6 +15,7 @@ import (
 	"pstorage/blockstore/block"
 	"pstorage/internal/claim"
 	"pstorage/target/forward/forwardpb"
+	"pstorage/target/internal/reservation"
 	"pstorage/target/scsi"
 )
 
@@ -32,7 +33,7 @@ var hostAddresses = [2]addr{"192.0.2.1:3260", "192.0.2.2:3260"}
 
 func onTwoHosts(t *testing.T, f func(*testing.T, *twoHosts)) {
 	synctest.Test(t, func(t *testing.T) {
-		x := &twoHosts{t: t, store: &slowStore{memoryReservations: newMemoryReservations()}}
+		x := &twoHosts{t: t, store: &slowStore{Memory: &reservation.Memory{}}}
 		for i := range x.hosts {
 			x.targets[i] = registry(t)
 			x.start(i)

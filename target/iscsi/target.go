@@ -30,7 +30,7 @@ func (s *Server) useTarget(info *TargetInfo) *target {
 	defer s.mu.Unlock()
 	t := s.targets[info.Name]
 	if t == nil {
-		t = &target{srv: s, name: info.Name, spelling: info.spelled(), gone: make(chan struct{}), sessions: map[*session]struct{}{}}
+		t = &target{srv: s, name: info.Name, spelling: info.Spelled(), gone: make(chan struct{}), sessions: map[*session]struct{}{}}
 		t.info.Store(info)
 		s.targets[info.Name] = t
 	}
@@ -152,7 +152,7 @@ func (t *target) change(info *TargetInfo) {
 			u.lu.AccessChanged(t.spelling, info.PortGroups())
 		}
 	}
-	if !old.presentsLike(info) {
+	if !old.PresentsLike(info) {
 		t.each(func(x *session) {
 			x.relist.Store(true)
 			x.wake()
@@ -204,7 +204,7 @@ func (s *session) updateLUNs() {
 // nextPaths returns the session's paths under a description, and whether its list of LUNs changes.
 // Called with mu held.
 func (s *session) nextPaths(info *TargetInfo) (next map[int]*path, changed bool) {
-	luns, switched := info.lunsFor(s.who), s.role.standby != info.Standby
+	luns, switched := info.LUNsFor(s.who), s.role.standby != info.Standby
 	s.role.change(info.Standby, s.lastStamped)
 	next, changed = make(map[int]*path, len(luns)), len(luns) != len(s.paths)
 	for _, l := range luns {
@@ -234,37 +234,8 @@ func (s *session) closePath(p *path) {
 	delete(s.unclosed, p)
 	s.mu.Unlock()
 	close(p.closed)
-	if l, sees := s.target.info.Load().lunFor(s.who, p.lun.Number); !sees || l != p.lun {
+	if l, sees := s.target.info.Load().LUNFor(s.who, p.lun.Number); !sees || l != p.lun {
 		s.srv.cfg.Watch(s.target.name)
 	}
 	s.ways.Done()
 }
-
-// memoryReservations stores persistent reservations as long as the server lives.
-type memoryReservations struct {
-	mu sync.Mutex
-	m  map[[16]byte]scsi.ReservationState
-}
-
-func newMemoryReservations() *memoryReservations {
-	return &memoryReservations{m: map[[16]byte]scsi.ReservationState{}}
-}
-
-func (r *memoryReservations) Load(volume [16]byte) (scsi.ReservationState, error) {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	return r.m[volume], nil
-}
-
-func (r *memoryReservations) Save(volume [16]byte, s scsi.ReservationState) error {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	if len(s.Registrations) == 0 && s.Generation == 0 && s.Sanitize.Action == 0 {
-		delete(r.m, volume)
-	} else {
-		r.m[volume] = s
-	}
-	return nil
-}
-
-func (r *memoryReservations) Durable() bool { return false }

@@ -12,6 +12,7 @@ import (
 
 	"pstorage/blockstore/block"
 	"pstorage/internal/retry"
+	"pstorage/target/internal/iometrics"
 	"pstorage/target/scsi"
 )
 
@@ -45,13 +46,13 @@ type geometry struct {
 	removable       bool
 }
 
-func (l *LUN) geometry() geometry {
+func geometryOf(l LUN) geometry {
 	size := cmp.Or(l.BlockSize, block.SectorSize)
 	return geometry{block: size, physical: max(l.PhysicalBlock, size), removable: l.Removable}
 }
 
 func newUnit(target string, l LUN) *unit {
-	return &unit{volume: l.Volume, target: target, geometry: l.geometry(), opened: make(chan struct{}), paths: map[*path]struct{}{}}
+	return &unit{volume: l.Volume, target: target, geometry: geometryOf(l), opened: make(chan struct{}), paths: map[*path]struct{}{}}
 }
 
 // openUnit returns the unit of a volume, and opens the volume for its first user. Each call that
@@ -79,7 +80,7 @@ func (s *Server) openUnit(ctx context.Context, target string, l LUN) (*unit, err
 	if err == nil && l.Contents != 0 && u.content.state != l.Contents {
 		err = errors.New("its name belongs to another volume at the moment")
 	}
-	if err == nil && u.geometry != l.geometry() {
+	if err == nil && u.geometry != geometryOf(l) {
 		err = fmt.Errorf("it is already in use with different disk settings (block size %d): %w", u.geometry.block, ErrInvalid)
 	}
 	if err != nil {
@@ -120,7 +121,7 @@ func (s *Server) open(u *unit, name string) {
 // to be opened again later.
 func (s *Server) equip(ctx context.Context, u *unit, name string, dev block.Device, info block.VolumeInfo) error {
 	lu := scsi.NewLU(dev, info, scsi.Options{Removable: u.geometry.removable, BlockSize: u.geometry.block, PhysicalBlock: u.geometry.physical,
-		Reservations: &unitReservations{Reservations: s.cfg.Reservations, records: &s.records},
+		Reservations: s.records.ForUnit(s.cfg.Reservations),
 		MayReserve:   s.reservationGuard(u.volume, dev), Peers: s, Host: unitHost{s, u}})
 	err := lu.Err()
 	if err == nil {
@@ -224,7 +225,7 @@ func (u *unit) each(f func(*path)) {
 type path struct {
 	sess     *session
 	lun      LUN
-	meter    *meter
+	meter    *iometrics.Meter
 	openLUN  atomic.Pointer[openLUN] // nil until the volume is open
 	batch    []*block.Request        // requests to submit; used by the reader
 	ctx      context.Context         // of opening
@@ -237,6 +238,7 @@ type path struct {
 	missed   atomic.Bool                      // a command came before the volume was open
 	identity atomic.Pointer[block.VolumeInfo] // of a volume that takes long to open
 	replaced atomic.Bool                      // the initiator knows another volume by this LUN
+	failure  atomic.Pointer[string]           // why the owner cannot open the volume; nil: it has not failed
 
 	// used by the reader alone
 	probed  bool            // it has answered an INQUIRY before the volume was open
@@ -270,7 +272,7 @@ const (
 // newPath begins to open a LUN for a session. It sends the result of the first attempt to first.
 // Further attempts follow until one succeeds, or the path is barred or closed. Called with mu held.
 func (s *session) newPath(l LUN, first chan<- error, demoted bool) *path {
-	p := &path{sess: s, lun: l, meter: s.srv.metrics.meter(l.Volume), ended: make(chan struct{}), closed: make(chan struct{}),
+	p := &path{sess: s, lun: l, meter: s.srv.metrics.volumes.Meter(l.Volume), ended: make(chan struct{}), closed: make(chan struct{}),
 		demoted: demoted}
 	p.ctx, p.cancel = context.WithCancel(s.srv.ctx)
 	s.unclosed[p] = struct{}{}
@@ -288,6 +290,7 @@ func (p *path) open(first chan<- error) {
 			err = p.attach(u)
 		}
 		p.barred.Store(errors.Is(err, block.ErrDetached))
+		p.setFailure(err)
 		if first != nil {
 			first <- err
 			first = nil
@@ -298,8 +301,19 @@ func (p *path) open(first chan<- error) {
 	}
 }
 
+// setFailure records the result of an attempt to open the volume.
+func (p *path) setFailure(err error) {
+	var text *string
+	if err != nil && !p.lun.Standby && !p.barred.Load() && p.ctx.Err() == nil {
+		text = new(fmt.Sprintf("LUN %d: %v", p.lun.Number, err))
+	}
+	if before := p.failure.Swap(text); (before == nil) != (text == nil) {
+		p.sess.srv.cfg.Watch(p.sess.target.name)
+	}
+}
+
 func (p *path) openUnit() (*unit, error) {
-	if p.lun.standby {
+	if p.lun.Standby {
 		return p.openStandby()
 	}
 	return p.sess.srv.openUnit(p.ctx, p.sess.target.name, p.lun)
@@ -387,7 +401,7 @@ func (p *path) close() {
 		delete(e.unit.paths, p)
 		e.unit.mu.Unlock()
 	}
-	p.sess.srv.metrics.release(p.meter)
+	p.meter.Release()
 }
 
 // release ends the use of the unit, after which the volume may close.

@@ -10,6 +10,7 @@ import (
 	"unicode/utf8"
 
 	"pstorage/blockstore/block"
+	"pstorage/target/internal/san"
 )
 
 // volumeTargets has a target for each volume of a catalog, with the volume as LUN 1. All other
@@ -77,7 +78,7 @@ func spell(prefix string, volumes []string) (names map[string]string, clashes ma
 		clashes[fold(v)] = append(clashes[fold(v)], v)
 	}
 	for spelling, same := range clashes {
-		if v, ok := owner(spelling, same); ok && validName(prefix+spelling) {
+		if v, ok := owner(spelling, same); ok && san.ValidName(prefix+spelling) {
 			names[v] = prefix + spelling
 		}
 		if len(same) < 2 {

@@ -62,7 +62,7 @@ func TestOnlyWhatCanBeLoggedInToIsListed(t *testing.T) {
 	var listed []string
 	for i := range list {
 		if x := &list[i]; !x.Unlisted {
-			name := x.spelled()
+			name := x.Spelled()
 			listed = append(listed, strings.TrimPrefix(name, DefaultPrefix))
 			if again, err := v.Lookup(t.Context(), name); err != nil || again.Validate() != nil || again.LUNs[0].Volume != x.LUNs[0].Volume {
 				t.Errorf("%s is listed: %+v, %v", name, again, err)

@@ -100,7 +100,7 @@ func (s *Server) haltUnserved(ctx context.Context) error {
 		return err
 	}
 	s.halt(func(volume string) bool {
-		return !slices.ContainsFunc(list, func(t TargetInfo) bool { return t.presents(volume) })
+		return !slices.ContainsFunc(list, func(t TargetInfo) bool { return t.Presents(volume) })
 	})
 	return nil
 }

@@ -5,6 +5,8 @@ import (
 	"testing"
 	"testing/synctest"
 	"time"
+
+	"pstorage/target/internal/reservation"
 )
 
 // overwriteCDB is SANITIZE with OVERWRITE; overwriteList has it write 7s, three times.
@@ -70,7 +72,7 @@ func TestAVolumeStaysOpenUntilItIsSanitized(t *testing.T) {
 
 func TestTheNextServerGoesOnWithWhatIsSanitized(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		kept := newMemoryReservations()
+		kept := &reservation.Memory{}
 		first := startPortal(t, Config{Reservations: kept})
 		c := first.session()
 		c.send(c.command(overwriteCDB(0), len(overwriteList), flagWrite), overwriteList)

@@ -10,19 +10,18 @@ import (
 
 	"pstorage/internal/retry"
 	"pstorage/meta/targetpb"
-	"pstorage/target/iscsi"
+	"pstorage/target/internal/san"
 )
 
-// Server is the part of an iscsi.Server that an Agent uses. The server has the Agent as its Targets
-// and Watch.
+// Server serves the targets of one protocol. It gets them from the Agent, and calls its Watch.
 type Server interface {
 	Serve(net.Listener) error
 	Changed(ctx context.Context, target string) error
-	Enforced(target *iscsi.TargetInfo) bool
-	Drain(ctx context.Context, target *iscsi.TargetInfo) error
-	Leave(ctx context.Context, target *iscsi.TargetInfo) (open []*os.File, err error)
+	Enforced(target *san.Target) bool
+	Drain(ctx context.Context, target *san.Target) error
+	Leave(ctx context.Context, target *san.Target) (open []*os.File, err error)
 	Cut(target string) (open []*os.File)
-	Sessions(target string) []iscsi.SessionInfo
+	Sessions(target string) []san.Session
 }
 
 // Config of an Agent.
@@ -57,23 +56,24 @@ type Config struct {
 	Logger  *slog.Logger // nil: nothing is logged
 }
 
-// Agent serves the registered targets of one node. It implements iscsi.Targets.
+// Agent serves the registered targets of one node. It implements san.Targets.
 type Agent struct {
 	cfg    Config
 	log    *slog.Logger
-	server Server
 	ctx    context.Context
 	cancel context.CancelFunc
 	wg     sync.WaitGroup
 	wake   chan struct{} // holds one: there is something to report, or to do
 	urgent chan struct{} // holds one: there is something to do at once
 
+	server, subsystems Server // for iSCSI and for NVMe
+
 	// used by the goroutine that follows the registry
 	revision  uint64
 	began     time.Time // when the last call began
 	silent    bool      // the metadata servers do not answer
 	beside    string    // place of the live node that has this one's identity or name; empty: none
-	listeners map[string]*listener
+	listeners map[endpoint]*listener
 
 	mu     sync.Mutex
 	want   map[string]*description  // targets that should run, by name
@@ -88,7 +88,7 @@ type Agent struct {
 // New returns an agent that does nothing before Start.
 func New(cfg Config) *Agent {
 	a := &Agent{cfg: cfg, log: cfg.Logger, wake: make(chan struct{}, 1), urgent: make(chan struct{}, 1),
-		listeners: map[string]*listener{}, want: map[string]*description{}, served: map[string]*servedTarget{},
+		listeners: map[endpoint]*listener{}, want: map[string]*description{}, served: map[string]*servedTarget{},
 		moving: moving{admitted: map[string]bool{}, paused: map[string]bool{}, open: map[string][]*os.File{}, changed: make(chan struct{})}}
 	if a.log == nil {
 		a.log = slog.New(slog.DiscardHandler)

@@ -8,23 +8,22 @@ import (
 	"strings"
 
 	"pstorage/meta/targetpb"
-	"pstorage/target/iscsi"
-	"pstorage/target/scsi"
+	"pstorage/target/internal/san"
 )
 
 // description is a target as it should be served.
 type description struct {
 	revision uint64
-	info     iscsi.TargetInfo
+	info     san.Target
 	owner    ownership
 	err      error // why it cannot be served
 }
 
 // describeAll returns the enabled targets of an answer.
 func describeAll(reply *targetpb.SyncReply, cfg *Config) map[string]*description {
-	accounts := map[string]iscsi.Account{}
+	accounts := map[string]san.Account{}
 	for _, c := range reply.GetCredentials() {
-		accounts[c.GetUser()] = iscsi.Account{User: c.GetUser(), Secret: iscsi.NewSecret(c.GetSecret()), ID: c.GetId()}
+		accounts[c.GetUser()] = san.Account{User: c.GetUser(), Secret: san.NewSecret(c.GetSecret()), ID: c.GetId()}
 	}
 	all := map[string]*description{}
 	for _, t := range reply.GetTargets() {
@@ -53,24 +52,25 @@ func (d *description) span(t *targetpb.Target, cfg *Config) {
 }
 
 // describeLUNs adds the LUNs of a target and their host groups.
-func describeLUNs(info *iscsi.TargetInfo, t *targetpb.Target, accounts map[string]iscsi.Account) error {
-	info.Settings = map[int]iscsi.LUNSettings{}
+func describeLUNs(info *san.Target, t *targetpb.Target, accounts map[string]san.Account) error {
+	info.Settings = map[int]san.LUNSettings{}
 	for _, l := range t.GetLuns() {
-		lun := iscsi.LUN{Number: int(l.GetNumber()), Volume: strings.TrimPrefix(l.GetPath(), "/"), BlockSize: int(l.GetBlockSize()),
+		lun := san.LUN{Number: int(l.GetNumber()), Volume: strings.TrimPrefix(l.GetPath(), "/"), BlockSize: int(l.GetBlockSize()),
 			ReadOnly: l.GetReadOnly(), Contents: l.GetFile(), TakenOver: l.GetTakenOver()}
-		if info.Spanning { // older leaders omit it, and a LUN that changes gets a new path
+		if info.Spanning || protocolOf(info.Name) == nvme { // older leaders omit it, and a LUN that changes gets a new path
 			copy(lun.ID[:], l.GetSerial())
 		}
-		settings := iscsi.LUNSettings{Masked: l.GetMask() != nil || l.GetOffline(), Unblocked: l.GetUnblocked(), Size: int64(l.GetSize())}
+		settings := san.LUNSettings{Masked: l.GetMask() != nil || l.GetOffline(), Unblocked: l.GetUnblocked(), Size: int64(l.GetSize()),
+			IsDisk: l.GetDisk() != ""}
 		for _, g := range l.GetMask().GetGroups() {
 			if !l.GetOffline() {
-				settings.Groups = append(settings.Groups, iscsi.Access{Group: g.GetName(), ReadOnly: g.GetReadOnly()})
+				settings.Groups = append(settings.Groups, san.Access{Group: g.GetName(), ReadOnly: g.GetReadOnly()})
 			}
 		}
 		info.LUNs, info.Settings[lun.Number] = append(info.LUNs, lun), settings
 	}
 	for _, g := range t.GetHostGroups() {
-		group := iscsi.HostGroup{Name: g.GetName(), Initiators: g.GetInitiators()}
+		group := san.HostGroup{Name: g.GetName(), Initiators: g.GetInitiators()}
 		if user := g.GetAccount(); user != "" {
 			a, err := account(user, accounts)
 			if err != nil {
@@ -84,8 +84,8 @@ func describeLUNs(info *iscsi.TargetInfo, t *targetpb.Target, accounts map[strin
 }
 
 // describe converts a target of the registry.
-func describe(t *targetpb.Target, accounts map[string]iscsi.Account) (info iscsi.TargetInfo, err error) {
-	info = iscsi.TargetInfo{Name: strings.ToLower(t.GetName()), Initiators: t.GetInitiators(), Groups: groupsOf(t)}
+func describe(t *targetpb.Target, accounts map[string]san.Account) (info san.Target, err error) {
+	info = san.Target{Name: strings.ToLower(t.GetName()), Initiators: t.GetInitiators(), Groups: groupsOf(t)}
 	info.Spanning = len(t.GetPortals()) > 0 && t.Portals[0].GetHostId() != ""
 	if err := describeLUNs(&info, t, accounts); err != nil {
 		return info, err
@@ -95,7 +95,7 @@ func describe(t *targetpb.Target, accounts map[string]iscsi.Account) (info iscsi
 		if err != nil {
 			return info, err
 		}
-		info.Portals = append(info.Portals, iscsi.Portal{Address: address, Group: uint16(p.GetGroup())})
+		info.Portals = append(info.Portals, san.Portal{Address: address, Group: uint16(p.GetGroup())})
 	}
 	if len(info.Portals) == 0 {
 		return info, fmt.Errorf("the target has no address")
@@ -105,7 +105,7 @@ func describe(t *targetpb.Target, accounts map[string]iscsi.Account) (info iscsi
 		if err != nil {
 			return info, err
 		}
-		info.Accounts = []iscsi.Account{a}
+		info.Accounts = []san.Account{a}
 	}
 	if user := t.GetMutual(); user != "" {
 		a, err := account(user, accounts)
@@ -117,17 +117,17 @@ func describe(t *targetpb.Target, accounts map[string]iscsi.Account) (info iscsi
 	return info, info.Validate()
 }
 
-func account(user string, accounts map[string]iscsi.Account) (iscsi.Account, error) {
+func account(user string, accounts map[string]san.Account) (san.Account, error) {
 	a, known := accounts[user]
 	if !known {
-		return iscsi.Account{}, fmt.Errorf("account %s does not exist", user)
+		return san.Account{}, fmt.Errorf("account %s does not exist", user)
 	}
 	return a, nil
 }
 
-func groupsOf(t *targetpb.Target) (groups []scsi.PortGroup) {
+func groupsOf(t *targetpb.Target) (groups []san.PortGroup) {
 	for _, g := range t.GetGroups() {
-		groups = append(groups, scsi.PortGroup{Tag: uint16(g.GetId()), State: scsi.AccessState(g.GetState()), Preferred: g.GetPreferred()})
+		groups = append(groups, san.PortGroup{Tag: uint16(g.GetId()), State: san.AccessState(g.GetState()), Preferred: g.GetPreferred()})
 	}
 	return groups
 }

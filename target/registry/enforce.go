@@ -17,7 +17,7 @@ func (a *Agent) enforced() map[string]uint64 {
 	}
 	a.mu.Unlock()
 	for _, d := range running {
-		if a.server.Enforced(&d.info) {
+		if a.serverOf(d.info.Name).Enforced(&d.info) {
 			revisions[d.info.Name] = d.revision
 		}
 	}

@@ -12,7 +12,7 @@ import (
 	"sync"
 
 	"pstorage/internal/retry"
-	"pstorage/target/iscsi"
+	"pstorage/target/internal/san"
 )
 
 // ErrElsewhere is the error of a login to a target that another node is about to serve, or that
@@ -30,23 +30,23 @@ type moving struct {
 }
 
 // admits reports whether a target may be served. The caller holds Agent.mu.
-func (a *Agent) admits(info *iscsi.TargetInfo) bool {
+func (a *Agent) admits(info *san.Target) bool {
 	return !a.moving.joined || slices.ContainsFunc(selectors(info), func(s string) bool { return a.moving.admitted[s] })
 }
 
 // isPaused reports whether a target belongs to a paused selector. The caller holds Agent.mu.
-func (a *Agent) isPaused(info *iscsi.TargetInfo) bool {
+func (a *Agent) isPaused(info *san.Target) bool {
 	return slices.ContainsFunc(selectors(info), func(s string) bool { return a.moving.paused[s] })
 }
 
 // pause stops or resumes the logins to the selected targets, and returns those that are not ending.
-func (a *Agent) pause(selector string, paused bool) (running []*iscsi.TargetInfo) {
+func (a *Agent) pause(selector string, paused bool) (running []*san.Target) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	return a.pauseLocked(selector, paused)
 }
 
-func (a *Agent) pauseLocked(selector string, paused bool) (running []*iscsi.TargetInfo) {
+func (a *Agent) pauseLocked(selector string, paused bool) (running []*san.Target) {
 	if delete(a.moving.paused, selector); paused && a.moving.admitted[selector] {
 		a.moving.paused[selector] = true
 	}
@@ -215,7 +215,7 @@ func (a *Agent) Quiesce(ctx context.Context, selector string) error {
 	for i, info := range running {
 		all.Go(func() {
 			var open []*os.File
-			open, errs[i] = a.server.Leave(ctx, info)
+			open, errs[i] = a.serverOf(info.Name).Leave(ctx, info)
 			a.keep(selector, open)
 		})
 	}
@@ -247,7 +247,7 @@ func (a *Agent) cut(selector string, paused bool) {
 	}
 	a.mu.Unlock()
 	for _, name := range names {
-		a.keep(selector, a.server.Cut(name))
+		a.keep(selector, a.serverOf(name).Cut(name))
 	}
 }
 

@@ -10,8 +10,14 @@ import (
 	"sync/atomic"
 	"syscall"
 
-	"pstorage/target/iscsi"
+	"pstorage/target/internal/san"
 )
+
+// endpoint is an address with its protocol. Only the first of two protocols gets an address.
+type endpoint struct {
+	protocol protocol
+	address  string
+}
 
 // listener accepts connections on an address of served targets.
 type listener struct {
@@ -28,23 +34,23 @@ func (l *listener) close() {
 // target needs any more. It records which portals cannot be served.
 func (a *Agent) listen() {
 	wanted := a.portals()
-	failures := map[string]error{}
-	for address, fixed := range wanted {
-		if fixed && !a.cfg.Configured(address) {
-			failures[address] = explain(address, syscall.EADDRNOTAVAIL)
-			delete(wanted, address)
+	failures := map[endpoint]error{}
+	for at, fixed := range wanted {
+		if fixed && !a.cfg.Configured(at.address) {
+			failures[at] = explain(at.address, syscall.EADDRNOTAVAIL)
+			delete(wanted, at)
 		}
 	}
-	for address, l := range a.listeners {
-		if _, is := wanted[address]; !is || l.down.Load() || !a.cfg.Present(address) { // a listener does not notice that its address was removed
+	for at, l := range a.listeners {
+		if _, is := wanted[at]; !is || l.down.Load() || !a.cfg.Present(at.address) { // a listener does not notice that its address was removed
 			l.close()
-			delete(a.listeners, address)
+			delete(a.listeners, at)
 		}
 	}
-	for address := range wanted {
-		if a.listeners[address] == nil {
-			if err := a.open(address); err != nil {
-				failures[address] = explain(address, err)
+	for at := range wanted {
+		if a.listeners[at] == nil {
+			if err := a.open(at); err != nil {
+				failures[at] = explain(at.address, err)
 			}
 		}
 	}
@@ -55,15 +61,15 @@ func (a *Agent) listen() {
 
 // portals returns the addresses on this host of all served targets that are not ending, and whether
 // each is a fixed one.
-func (a *Agent) portals() map[string]bool {
+func (a *Agent) portals() map[endpoint]bool {
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	wanted := map[string]bool{}
-	for _, e := range a.served {
+	wanted := map[endpoint]bool{}
+	for name, e := range a.served {
 		if !e.ending {
 			for _, p := range e.info.Portals {
-				if !p.Remote {
-					wanted[p.Address] = wanted[p.Address] || e.info.Spanning
+				if at := (endpoint{protocolOf(name), p.Address}); !p.Remote {
+					wanted[at] = wanted[at] || e.info.Spanning
 				}
 			}
 		}
@@ -71,18 +77,18 @@ func (a *Agent) portals() map[string]bool {
 	return wanted
 }
 
-func (a *Agent) open(address string) error {
-	inner, err := a.cfg.Listen(a.ctx, address)
+func (a *Agent) open(at endpoint) error {
+	inner, err := a.cfg.Listen(a.ctx, at.address)
 	if err != nil {
 		return err
 	}
 	l := &listener{Listener: inner}
-	a.listeners[address] = l
-	a.log.Info("listening", "protocol", "iscsi", "address", address)
+	a.listeners[at] = l
+	a.log.Info("listening", "protocol", string(at.protocol), "address", at.address)
 	a.wg.Go(func() {
-		err := a.server.Serve(l)
+		err := a.serverFor(at.protocol).Serve(l)
 		if !errors.Is(err, net.ErrClosed) && a.ctx.Err() == nil {
-			a.log.Error("listener failed", "address", address, "error", err)
+			a.log.Error("listener failed", "address", at.address, "error", err)
 		}
 		l.down.Store(true)
 		a.wakeUp()
@@ -92,7 +98,7 @@ func (a *Agent) open(address string) error {
 
 // noteFailures records for each served target which of its portals have a listener. changed reports
 // whether that differs from before.
-func (a *Agent) noteFailures(failures map[string]error) (changed bool) {
+func (a *Agent) noteFailures(failures map[endpoint]error) (changed bool) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	for name, e := range a.served {
@@ -101,9 +107,9 @@ func (a *Agent) noteFailures(failures map[string]error) (changed bool) {
 		}
 		var texts []string
 		e.absent = nil
-		local := slices.DeleteFunc(slices.Clone(e.info.Portals), func(p iscsi.Portal) bool { return p.Remote })
+		local := slices.DeleteFunc(slices.Clone(e.info.Portals), func(p san.Portal) bool { return p.Remote })
 		for _, p := range local {
-			if err := failures[p.Address]; err != nil {
+			if err := failures[endpoint{protocolOf(name), p.Address}]; err != nil {
 				texts = append(texts, err.Error())
 				e.absent = append(e.absent, p.Address)
 			}
@@ -127,7 +133,7 @@ func explain(address string, err error) error {
 	case errors.Is(err, syscall.EADDRNOTAVAIL):
 		return fmt.Errorf("address %s is not configured on this host; add it to an interface or change the target's address", host)
 	case errors.Is(err, syscall.EADDRINUSE):
-		return fmt.Errorf("address %s is in use on this host, either by another process or by targetd --iscsi", address)
+		return fmt.Errorf("address %s is in use on this host, by another process, by targetd --iscsi or by a target with the other protocol", address)
 	}
 	return fmt.Errorf("address %s: %w", address, err)
 }

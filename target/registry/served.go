@@ -1,17 +1,16 @@
 package registry
 
 import (
+	"cmp"
 	"context"
 	"errors"
-	"fmt"
 	"slices"
 	"strings"
 	"sync"
 	"time"
 
-	"pstorage/blockstore/block"
 	"pstorage/meta/targetpb"
-	"pstorage/target/iscsi"
+	"pstorage/target/internal/san"
 )
 
 // servedTarget is a target that is served, or that is ending.
@@ -34,7 +33,7 @@ const (
 
 // visibleInfo returns the description for initiators. It marks the portals without a listener, so
 // that initiators are not sent there. The caller holds Agent.mu.
-func (a *Agent) visibleInfo(e *servedTarget) iscsi.TargetInfo {
+func (a *Agent) visibleInfo(e *servedTarget) san.Target {
 	info := e.info
 	if info.Spanning {
 		a.spanning.setRole(e.description, &info)
@@ -62,7 +61,7 @@ func (a *Agent) reconcile() {
 		return
 	}
 	for _, name := range a.update() {
-		if err := a.server.Changed(a.ctx, name); err != nil && !errors.Is(err, ErrElsewhere) { // a paused target has no sessions to update
+		if err := a.serverOf(name).Changed(a.ctx, name); err != nil && !errors.Is(err, ErrElsewhere) { // a paused target has no sessions to update
 			a.log.Error("cannot apply the target's new configuration", "target", name, "error", err)
 		}
 	}
@@ -129,9 +128,9 @@ func (a *Agent) drained(e *servedTarget) bool {
 	quiet := e.quiet
 	a.mu.Unlock()
 	if quiet == "" {
-		return a.server.Drain(ctx, &e.info) == nil
+		return a.serverOf(e.info.Name).Drain(ctx, &e.info) == nil
 	}
-	open, err := a.server.Leave(ctx, &e.info)
+	open, err := a.serverOf(e.info.Name).Leave(ctx, &e.info)
 	a.keep(quiet, open)
 	return err == nil
 }
@@ -161,6 +160,9 @@ func (a *Agent) report() (served []*targetpb.Served) {
 		s := &targetpb.Served{Name: name, Revision: e.revision}
 		if !e.ending { // while it ends it is reported as not running, as no initiator can log in
 			s.Running, s.Failure = e.bound > 0, e.failure
+			if s.Running {
+				s.Failure = cmp.Or(s.Failure, lockedOut(&e.info))
+			}
 			if e.info.Spanning {
 				a.spanning.report(e, s)
 			}
@@ -175,46 +177,22 @@ func (a *Agent) report() (served []*targetpb.Served) {
 	a.mu.Unlock()
 	slices.SortFunc(served, func(x, y *targetpb.Served) int { return strings.Compare(x.Name, y.Name) })
 	for _, s := range served {
-		for _, x := range a.server.Sessions(s.Name) {
+		for _, x := range a.serverOf(s.Name).Sessions(s.Name) {
 			s.Sessions = append(s.Sessions, sessionOf(x))
 		}
 	}
 	return served
 }
 
-func sessionOf(x iscsi.SessionInfo) *targetpb.Session {
+// maxProblem limits the bytes of a session's problem. The leader rejects a report with a long one.
+const maxProblem = 250
+
+func sessionOf(x san.Session) *targetpb.Session {
+	problem := cmp.Or(x.Failure, x.Problem)
 	former := map[uint32]uint64{}
 	for number, file := range x.Former {
 		former[uint32(number)] = file
 	}
 	return &targetpb.Session{Initiator: x.Initiator, Address: x.Address, SinceUnix: x.Since.Unix(), Account: x.Account, Portal: x.Portal, Isid: x.ISID[:],
-		Problem: x.Problem, FormerFiles: former}
-}
-
-// List implements iscsi.Targets.
-func (a *Agent) List(context.Context) (list []iscsi.TargetInfo, err error) {
-	a.mu.Lock()
-	defer a.mu.Unlock()
-	for _, e := range a.served {
-		if !e.ending && !a.refusesLogins(e) {
-			list = append(list, a.visibleInfo(e))
-		}
-	}
-	slices.SortFunc(list, func(x, y iscsi.TargetInfo) int { return strings.Compare(x.Name, y.Name) })
-	return list, nil
-}
-
-// Lookup implements iscsi.Targets.
-func (a *Agent) Lookup(_ context.Context, name string) (iscsi.TargetInfo, error) {
-	a.mu.Lock()
-	defer a.mu.Unlock()
-	name = strings.ToLower(name)
-	e := a.served[name]
-	switch {
-	case e != nil && a.refusesLogins(e), a.moving.joined && a.want[name] != nil && (e == nil || e.ending):
-		return iscsi.TargetInfo{}, fmt.Errorf("target %s: %w", name, ErrElsewhere)
-	case e != nil && !e.ending:
-		return a.visibleInfo(e), nil
-	}
-	return iscsi.TargetInfo{}, fmt.Errorf("target %s: %w", name, block.ErrNotFound)
+		Problem: strings.ToValidUTF8(problem[:min(len(problem), maxProblem)], ""), LunDown: x.Failure != "", FormerFiles: former}
 }

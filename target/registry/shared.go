@@ -9,7 +9,7 @@ import (
 	"sync"
 	"time"
 
-	"pstorage/target/iscsi"
+	"pstorage/target/internal/san"
 )
 
 // The methods for high availability take a selector: the name of one target, or an IP address,
@@ -20,7 +20,7 @@ import (
 const sharedOpenTimeout = 2 * time.Second
 
 // selectors returns the selectors that match a target.
-func selectors(info *iscsi.TargetInfo) []string {
+func selectors(info *san.Target) []string {
 	all := []string{info.Name}
 	for _, p := range info.Portals {
 		if ip, _, err := net.SplitHostPort(p.Address); err == nil && !info.Spanning {
@@ -30,7 +30,7 @@ func selectors(info *iscsi.TargetInfo) []string {
 	return all
 }
 
-func selects(selector string, info *iscsi.TargetInfo) bool {
+func selects(selector string, info *san.Target) bool {
 	return slices.Contains(selectors(info), strings.ToLower(selector))
 }
 

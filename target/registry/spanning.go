@@ -10,8 +10,7 @@ import (
 	"pstorage/internal/retry"
 	"pstorage/meta/targetpb"
 	"pstorage/target/forward/forwardpb"
-	"pstorage/target/iscsi"
-	"pstorage/target/scsi"
+	"pstorage/target/internal/san"
 )
 
 // Every host with a portal of a spanning target serves it. The host is active while the registry
@@ -65,14 +64,14 @@ func (s *spanning) isOutdated(d *description) bool {
 }
 
 // setRole completes a description with the states of its portal groups. Agent.mu is held.
-func (s *spanning) setRole(d *description, info *iscsi.TargetInfo) {
+func (s *spanning) setRole(d *description, info *san.Target) {
 	info.Standby, info.Groups = !s.isActive(d), info.PortGroups()
 	for i, g := range info.Groups {
 		switch {
 		case !slices.Contains(d.owner.groups, g.Tag):
-			info.Groups[i].State = scsi.Standby
+			info.Groups[i].State = san.Standby
 		case info.Standby && !d.owner.elsewhere:
-			info.Groups[i].State = scsi.Transitioning
+			info.Groups[i].State = san.Transitioning
 		}
 	}
 }
@@ -89,10 +88,13 @@ func (s *spanning) report(e *servedTarget, to *targetpb.Served) {
 	case !e.owner.elsewhere:
 	case s.hasLapsed():
 		to.Running, to.Failure = false, "its lease has expired"
-	case why != "":
+	case why != "" && relays(e.description):
 		to.Running, to.Failure = false, "cannot reach the active host: "+why
 	}
 }
+
+// relays reports whether this host sends some commands of a target to its owner.
+func relays(d *description) bool { return d.owner.elsewhere && protocolOf(d.info.Name) == iSCSI }
 
 // beginSync completes a request to the registry, and returns the count of lapses.
 func (s *spanning) beginSync(request *targetpb.SyncRequest) uint64 {
@@ -143,7 +145,7 @@ func (s *spanning) checkLease() bool {
 	}
 	a.mu.Unlock()
 	for _, d := range cut {
-		a.server.Cut(d.info.Name)
+		a.serverOf(d.info.Name).Cut(d.info.Name)
 	}
 	return lapsed
 }
@@ -167,7 +169,7 @@ func (s *spanning) watchOwners() {
 func (s *spanning) ping(all []*description) {
 	a, failures := s.agent, map[string]string{}
 	for _, d := range all {
-		if _, done := failures[d.owner.address]; d.owner.elsewhere && !done {
+		if _, done := failures[d.owner.address]; relays(d) && !done {
 			reply, err := s.send(a.ctx, d.owner.address, &forwardpb.Relayed{})
 			if failures[d.owner.address] = reply.GetRefusal(); err != nil {
 				failures[d.owner.address] = err.Error()
@@ -210,12 +212,12 @@ func (s *spanning) standBy(ctx context.Context, d *description) error {
 	a := s.agent
 	drain, cancel := context.WithTimeout(ctx, drainTimeout)
 	defer cancel()
-	_, err := a.server.Leave(drain, &d.info)
+	_, err := a.serverOf(d.info.Name).Leave(drain, &d.info)
 	if ctx.Err() != nil {
 		return ctx.Err()
 	}
 	if err != nil {
-		a.server.Cut(d.info.Name)
+		a.serverOf(d.info.Name).Cut(d.info.Name)
 	}
 	released := make(chan struct{})
 	go func() {

@@ -2,6 +2,8 @@ package scsi
 
 import (
 	"encoding/binary"
+
+	"pstorage/target/internal/iometrics"
 )
 
 // controlCommands has the commands that describe the disk. Those that report its size and its cache
@@ -220,7 +222,7 @@ func Writes(cdb []byte) bool {
 // IsIO reports whether a command reads, writes or flushes blocks, or asks which are allocated.
 func IsIO(cdb []byte) bool {
 	cmd, _ := find((*[16]byte)(cdb))
-	return cmd != nil && (cmd.class != Other || cmd.traits&writes != 0 || cmd.op == opServiceIn16 && cmd.action == saGetLBAStatus)
+	return cmd != nil && (cmd.class != iometrics.Other || cmd.traits&writes != 0 || cmd.op == opServiceIn16 && cmd.action == saGetLBAStatus)
 }
 
 func (t *Task) noDevice(lun0 bool) {

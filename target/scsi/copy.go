@@ -5,6 +5,7 @@ import (
 	"sync"
 
 	"pstorage/blockstore/block"
+	"pstorage/target/internal/iometrics"
 )
 
 // Limits of EXTENDED COPY, reported by RECEIVE COPY RESULTS.
@@ -20,7 +21,7 @@ const (
 
 func copyCommands() []command {
 	list := []command{
-		{op: opExtendedCopy, action: saCopyLID1, name: "EXTENDED COPY(LID1)", class: WriteData, traits: medium | writes | mayBlock,
+		{op: opExtendedCopy, action: saCopyLID1, name: "EXTENDED COPY(LID1)", class: iometrics.WriteData, traits: medium | writes | mayBlock,
 			usage:   []byte{opExtendedCopy, saCopyLID1, 0, 0, 0, 0, 0, 0, 0, 0, 0xff, 0xff, 0xff, 0xff, 0, 0x07},
 			prepare: prepareCopy, start: startCopy, step: stepCopy},
 	}

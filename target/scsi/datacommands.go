@@ -1,26 +1,28 @@
 package scsi
 
+import "pstorage/target/internal/iometrics"
+
 func dataCommands() []command {
 	rd := func(op byte, name string, usage []byte, p func(*Task)) command {
-		return command{op: op, action: -1, name: name, class: ReadData, traits: medium | reserveRead, usage: usage, prepare: p, start: startRead}
+		return command{op: op, action: -1, name: name, class: iometrics.ReadData, traits: medium | reserveRead, usage: usage, prepare: p, start: startRead}
 	}
 	wr := func(op byte, name string, usage []byte, p func(*Task)) command {
-		return command{op: op, action: -1, name: name, class: WriteData, traits: medium | writes, usage: usage, prepare: p,
+		return command{op: op, action: -1, name: name, class: iometrics.WriteData, traits: medium | writes, usage: usage, prepare: p,
 			start: startWrite, step: stepWrite}
 	}
 	wv := func(op byte, name string, usage []byte) command {
-		return command{op: op, action: -1, name: name, class: WriteData, traits: medium | writes, usage: usage,
+		return command{op: op, action: -1, name: name, class: iometrics.WriteData, traits: medium | writes, usage: usage,
 			prepare: prepareWriteVerify, start: startWriteVerify, step: stepWriteVerify}
 	}
 	ver := func(op byte, name string, usage []byte) command {
-		return command{op: op, action: -1, name: name, class: ReadData, traits: medium | reserveRead, usage: usage,
+		return command{op: op, action: -1, name: name, class: iometrics.ReadData, traits: medium | reserveRead, usage: usage,
 			prepare: prepareVerify, start: startVerify, step: stepVerify}
 	}
 	pre := func(op byte, name string, usage []byte) command {
 		return command{op: op, action: -1, name: name, traits: medium | reserveRead, usage: usage, prepare: preparePrefetch, start: startNothing}
 	}
 	sync := func(op byte, name string, usage []byte) command {
-		return command{op: op, action: -1, name: name, class: FlushData, traits: medium, usage: usage, prepare: prepareSync, start: startSync}
+		return command{op: op, action: -1, name: name, class: iometrics.FlushData, traits: medium, usage: usage, prepare: prepareSync, start: startSync}
 	}
 	return []command{
 		rd(opRead6, "READ(6)", []byte{opRead6, 0x1f, 0xff, 0xff, 0xff, 0x07}, prepareRead6),
@@ -41,13 +43,13 @@ func dataCommands() []command {
 		pre(opPrefetch16, "PRE-FETCH(16)", usage16(opPrefetch16, 0x02)),
 		sync(opSync10, "SYNCHRONIZE CACHE(10)", usage10(opSync10, 0x02)),
 		sync(opSync16, "SYNCHRONIZE CACHE(16)", usage16(opSync16, 0x02)),
-		{op: opCompareAndWrite, action: -1, name: "COMPARE AND WRITE", class: WriteData, traits: medium | writes,
+		{op: opCompareAndWrite, action: -1, name: "COMPARE AND WRITE", class: iometrics.WriteData, traits: medium | writes,
 			usage:   []byte{opCompareAndWrite, 0xf8, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0, 0, 0, 0xff, 0x3f, 0x07},
 			prepare: prepareCompareAndWrite, start: startCompareAndWrite},
-		{op: opWriteAtomic16, action: -1, name: "WRITE ATOMIC(16)", class: WriteData, traits: medium | writes, offered: offersAtomic,
+		{op: opWriteAtomic16, action: -1, name: "WRITE ATOMIC(16)", class: iometrics.WriteData, traits: medium | writes, offered: offersAtomic,
 			usage:   []byte{opWriteAtomic16, 0xf8, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0, 0, 0xff, 0xff, 0x3f, 0x07},
 			prepare: prepareWriteAtomic, start: startAtomic, step: stepWrite},
-		{op: opOrWrite16, action: -1, name: "ORWRITE(16)", class: WriteData, traits: medium | writes,
+		{op: opOrWrite16, action: -1, name: "ORWRITE(16)", class: iometrics.WriteData, traits: medium | writes,
 			usage: usage16(opOrWrite16, 0xf8), prepare: prepareOrWrite, start: startOrWrite, step: stepOrWrite},
 	}
 }

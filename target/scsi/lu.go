@@ -37,9 +37,6 @@ type Options struct {
 	Owner Owner
 }
 
-// ValidBlockSize reports whether a logical unit can have blocks, logical or physical, of n bytes.
-func ValidBlockSize(n int) bool { return n == 512 || n == 4096 }
-
 // flags of an LU, which commands read without a lock.
 const (
 	descriptorSense uint32 = 1 << iota // D_SENSE of the control mode page

@@ -5,6 +5,8 @@ import (
 	"sync"
 	"sync/atomic"
 	"time"
+
+	"pstorage/target/internal/reservation"
 )
 
 // maxAttentions is how many different unit attentions a nexus keeps. This device has no more to
@@ -35,7 +37,7 @@ type Port struct {
 }
 
 // id names the nexus in reservations.
-func (p *Port) id() nexusID { return nexusID{p.Initiator, p.Tag} }
+func (p *Port) id() reservation.ID { return reservation.ID{Initiator: p.Initiator, Port: p.Tag} }
 
 // Nexus is an I_T_L nexus: the state that an LU keeps for one initiator port.
 type Nexus struct {

@@ -1,22 +1,10 @@
 package scsi
 
-import "slices"
+import (
+	"slices"
 
-// Class groups commands for metrics.
-type Class uint8
-
-// The classes.
-const (
-	Other Class = iota
-	ReadData
-	WriteData
-	FlushData
-	UnmapData
+	"pstorage/target/internal/iometrics"
 )
-
-func (c Class) String() string {
-	return [...]string{"other", "read", "write", "flush", "unmap"}[c]
-}
 
 // traits of a command.
 type traits uint16
@@ -48,7 +36,7 @@ type command struct {
 	action int // service action, or -1
 	number int // from 1
 	name   string
-	class  Class
+	class  iometrics.Class
 	traits traits
 	// usage is the CDB usage data of REPORT SUPPORTED OPERATION CODES: the bits of the CDB that the LU
 	// evaluates are set. It is as long as the CDB.

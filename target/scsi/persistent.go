@@ -7,73 +7,16 @@ import (
 
 	"pstorage/blockstore/block"
 	"pstorage/internal/chanmutex"
+	"pstorage/target/internal/reservation"
 )
 
-// Registration is a registered nexus, named by its initiator port and its target port, with its
-// reservation key.
-type Registration struct {
-	Initiator string
-	Port      uint16 // relative identifier of the target port
-	Key       uint64
-}
-
-func (r Registration) id() nexusID { return nexusID{r.Initiator, r.Port} }
-
-// nexusID names a nexus, logged in or not.
-type nexusID struct {
-	initiator string
-	port      uint16
-}
-
-// ReservationState is the state of a logical unit that is saved with its volume: persistent
-// reservations, and the SANITIZE operation under way.
-type ReservationState struct {
-	Generation    uint32
-	Registrations []Registration
-	Holder        string // initiator port that holds the reservation; unused for types of all registrants
-	HolderPort    uint16 // target port through which it holds it
-	Type          byte   // type of the reservation; 0: none
-	Persist       bool   // APTPL: an initiator asked for them to survive power loss
-	Sanitize      Sanitization
-}
-
-// Reservations saves the ReservationState of volumes.
-type Reservations interface {
-	// Load returns the state that was saved last. It is called when a volume is opened. While it
-	// fails, initiators can identify the volume but not use it.
-	Load(volume [16]byte) (ReservationState, error)
-	// Save returns once the state is committed durably, in the one place from which every target that
-	// may serve the volume loads it. It may block. The LU answers PERSISTENT RESERVE OUT after Save
-	// has returned. If Save fails, the state may have been committed nevertheless. The next Save
-	// begins from the same old state and replaces it.
-	Save(volume [16]byte, s ReservationState) error
-	// Durable reports whether saved state survives the process. Only then may initiators ask for that
-	// (APTPL).
-	Durable() bool
-}
-
-// Types of persistent reservations.
-const (
-	writeExclusive            = 1
-	exclusiveAccess           = 3
-	writeExclusiveRegistrants = 5
-	exclusiveRegistrants      = 6
-	writeExclusiveAll         = 7
-	exclusiveAll              = 8
+// The saved state of a logical unit, and its store.
+type (
+	ReservationState = reservation.State
+	Registration     = reservation.Registration
+	Sanitization     = reservation.Sanitization
+	Reservations     = reservation.Store
 )
-
-func validType(k byte) bool {
-	return k == writeExclusive || k == exclusiveAccess || k >= writeExclusiveRegistrants && k <= exclusiveAll
-}
-
-func allRegistrants(k byte) bool { return k == writeExclusiveAll || k == exclusiveAll }
-
-func readsAllowed(k byte) bool {
-	return k == writeExclusive || k == writeExclusiveRegistrants || k == writeExclusiveAll
-}
-
-// maxRegistrations limits what initiators can make the target store.
-const maxRegistrations = 1024
 
 // reservations is the reservation table of an LU, guarded by LU.mu. PERSISTENT RESERVE OUT commands
 // are executed by one goroutine of the LU.
@@ -118,40 +61,9 @@ func (noReservationStore) Durable() bool                           { return fals
 // active reports whether a command may conflict.
 func (p *reservations) active() bool { return p.state.Type != 0 || p.broken != nil }
 
-func (p *reservations) find(id nexusID) int { return p.state.find(id) }
-
-func (s *ReservationState) find(id nexusID) int {
-	return slices.IndexFunc(s.Registrations, func(r Registration) bool { return r.id() == id })
-}
-
-func (s *ReservationState) holder() nexusID { return nexusID{s.Holder, s.HolderPort} }
-
-// hold makes a nexus the holder of a reservation. With kind 0 it ends the reservation.
-func (s *ReservationState) hold(kind byte, id nexusID) {
-	s.Type, s.Holder, s.HolderPort = kind, id.initiator, id.port
-}
-
-func (p *reservations) holds(id nexusID) bool {
-	if p.state.Type == 0 {
-		return false
-	}
-	if allRegistrants(p.state.Type) {
-		return p.find(id) >= 0
-	}
-	return p.state.holder() == id
-}
-
-// conflicts reports whether the persistent reservation forbids a command (SPC-4, 5.12.1).
-func (p *reservations) conflicts(id nexusID, cmd *command) bool {
-	switch {
-	case p.broken != nil:
-		return true
-	case p.state.Type == 0, p.holds(id):
-		return false
-	case p.state.Type >= writeExclusiveRegistrants && p.find(id) >= 0:
-		return false
-	}
-	return cmd.traits&reserveRead == 0 || !readsAllowed(p.state.Type)
+// conflicts reports whether the persistent reservation forbids a command.
+func (p *reservations) conflicts(id reservation.ID, cmd *command) bool {
+	return p.broken != nil || p.state.Conflicts(id, cmd.traits&reserveRead != 0)
 }
 
 // Service actions of PERSISTENT RESERVE OUT.
@@ -185,23 +97,20 @@ func prepareReserveOut(t *Task) {
 
 // reservationChange is one PERSISTENT RESERVE OUT under way.
 type reservationChange struct {
-	t         *Task
-	me        nexusID
-	key       uint64 // reservation key of the nexus that sent the command
-	action    uint64 // service action reservation key
-	kind      byte
-	next      ReservationState
-	attention map[nexusID]code // unit attentions for other nexuses
-	abort     []Registration   // whose commands are to be aborted
-	aborts    []*Nexus         // those of them that are logged in
-	complete  atomic.Bool      // those commands have ended
+	*reservation.Change
+	t        *Task
+	key      uint64         // reservation key of the nexus that sent the command
+	action   uint64         // service action reservation key
+	abort    []Registration // whose commands are to be aborted
+	aborts   []*Nexus       // those of them that are logged in
+	complete atomic.Bool    // those commands have ended
 }
 
 func (c *reservationChange) isComplete() bool { return c.complete.Load() }
 
 // ends reports whether the commands of a nexus are to be aborted.
 func (c *reservationChange) ends(n *Nexus) bool {
-	return n != c.t.nexus && slices.ContainsFunc(c.abort, func(r Registration) bool { return r.id() == n.port.id() })
+	return n != c.t.nexus && slices.ContainsFunc(c.abort, func(r Registration) bool { return r.ID() == n.port.id() })
 }
 
 // reserveOut executes the command and completes it.
@@ -234,7 +143,7 @@ func (u *LU) reserveOut(t *Task) {
 func (u *LU) mayRepeatAbort(t *Task) bool {
 	u.mu.Lock()
 	defer u.mu.Unlock()
-	return t.cmd.action == prPreemptAbort && len(u.pr.victims()) > 0 && u.pr.find(t.nexus.port.id()) >= 0
+	return t.cmd.action == prPreemptAbort && len(u.pr.victims()) > 0 && u.pr.state.Find(t.nexus.port.id()) >= 0
 }
 
 // stepReserveOut answers BUSY if the change could not be saved. Nothing has changed here, so the
@@ -259,12 +168,12 @@ func (u *LU) changeReservations(t *Task) *reservationChange {
 	if c.apply(&u.pr); t.Status != Good {
 		return nil
 	}
-	if t.Req.Err = u.pr.store.Save(u.pr.volume, c.next); t.Req.Err != nil {
+	if t.Req.Err = u.pr.store.Save(u.pr.volume, c.Next); t.Req.Err != nil {
 		return nil
 	}
 	u.mu.Lock()
 	defer u.mu.Unlock()
-	u.pr.state = c.next
+	u.pr.state = c.Next
 	u.pr.recent = append(slices.DeleteFunc(u.pr.recent, (*reservationChange).isComplete), c)
 	u.set(reserved, u.holder != nil || u.pr.active())
 	u.announce(c)
@@ -294,18 +203,23 @@ func (u *LU) keep(modify func(*ReservationState)) error {
 }
 
 func (u *LU) newReservationChange(t *Task) *reservationChange {
-	next := u.pr.state
-	next.Registrations = slices.Clone(next.Registrations)
-	return &reservationChange{t: t, me: t.nexus.port.id(), next: next, attention: map[nexusID]code{},
-		key: binary.BigEndian.Uint64(t.Buf), action: binary.BigEndian.Uint64(t.Buf[8:]), kind: t.CDB[2] & 0x0f}
+	return &reservationChange{Change: reservation.NewChange(u.pr.state, t.nexus.port.id()), t: t,
+		key: binary.BigEndian.Uint64(t.Buf), action: binary.BigEndian.Uint64(t.Buf[8:])}
+}
+
+// attentions are the unit attentions for the notices of a change.
+var attentions = map[reservation.Notice]code{
+	reservation.RegistrationPreempted: ascRegistrationsPreempt,
+	reservation.ReservationReleased:   ascReservationsReleased,
+	reservation.ReservationPreempted:  ascReservationsPreempted,
 }
 
 // announce establishes the unit attentions of a change, and finds the nexuses whose commands are to
 // be aborted.
 func (u *LU) announce(c *reservationChange) {
 	for n := range u.nexuses {
-		if a, ok := c.attention[n.port.id()]; ok && n != c.t.nexus {
-			n.attention(a)
+		if notice, ok := c.Notices[n.port.id()]; ok && n != c.t.nexus {
+			n.attention(attentions[notice])
 		}
 		if n.abort != nil && c.ends(n) {
 			c.aborts = append(c.aborts, n)

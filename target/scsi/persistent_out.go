@@ -3,9 +3,12 @@ package scsi
 import (
 	"bytes"
 	"encoding/binary"
+	"errors"
 	"slices"
 	"strings"
 	"sync/atomic"
+
+	"pstorage/target/internal/reservation"
 )
 
 // Flags of the parameter list: byte 20, or 17 of REGISTER AND MOVE.
@@ -16,10 +19,10 @@ const (
 	flagAPTPL      = 0x01
 )
 
-// apply computes the change in c.next, or fails the task.
+// apply computes the change in c.Next, or fails the task.
 func (c *reservationChange) apply(p *reservations) {
 	t := c.t
-	mine := p.find(c.me)
+	mine, kind := p.state.Find(c.Me), t.CDB[2] // with a scope, it is no valid type
 	switch action := t.cmd.action; {
 	case p.broken != nil:
 		t.fail(keyNotReady, ascBecomingReady)
@@ -27,18 +30,37 @@ func (c *reservationChange) apply(p *reservations) {
 		t.fail(keyIllegal, ascInvalidOpcode)
 	case action == prRegister || action == prRegisterIgnore:
 		c.register(p, mine, action == prRegisterIgnore)
-	case mine < 0 || p.state.Registrations[mine].Key != c.key:
+	case !c.Next.HasKey(c.Me, c.key):
 		t.Status = ReservationConflict
 	case action == prRegisterMove:
 		c.move(p, mine)
 	case action == prReserve:
-		c.reserve(p)
+		c.refuse(c.Reserve(kind))
 	case action == prRelease:
-		c.release(p)
+		c.refuse(c.Release(kind))
 	case action == prClear:
-		c.clear()
+		c.Clear()
 	default:
-		c.preempt(p, action == prPreemptAbort)
+		removed, err := c.Preempt(c.action, kind)
+		if c.refuse(err); action == prPreemptAbort {
+			c.abort = removed
+		}
+	}
+}
+
+// refuse fails the task unless err is nil.
+func (c *reservationChange) refuse(err error) {
+	switch t := c.t; {
+	case errors.Is(err, reservation.ErrConflict):
+		t.Status = ReservationConflict
+	case errors.Is(err, reservation.ErrType):
+		t.badField(2)
+	case errors.Is(err, reservation.ErrOtherType):
+		t.fail(keyIllegal, ascInvalidRelease)
+	case errors.Is(err, reservation.ErrNoKey):
+		t.badParam(8)
+	case errors.Is(err, reservation.ErrFull):
+		t.fail(keyIllegal, ascNoResources)
 	}
 }
 
@@ -65,14 +87,14 @@ func (c *reservationChange) register(p *reservations, mine int, ignore bool) {
 	case c.action == 0 && len(ended) == 0:
 		return
 	}
-	c.next.Generation++
-	c.next.Persist = flags&flagAPTPL != 0
+	c.Next.Generation++
+	c.Next.Persist = flags&flagAPTPL != 0
 	if c.action != 0 {
 		c.registerAll(flags)
 		return
 	}
 	for _, id := range ended {
-		c.unregister(p, id)
+		c.Unregister(id)
 	}
 }
 
@@ -80,7 +102,7 @@ func (c *reservationChange) register(p *reservations, mine int, ignore bool) {
 // came or, with ALL_TG_PT, all of them.
 func (c *reservationChange) ports(flags byte) []uint16 {
 	if flags&flagAllPorts == 0 {
-		return []uint16{c.me.port}
+		return []uint16{c.Me.Port}
 	}
 	var all []uint16
 	for _, g := range c.t.nexus.groups().Groups() {
@@ -91,10 +113,10 @@ func (c *reservationChange) ports(flags byte) []uint16 {
 
 // ended returns the registrations that a service action reservation key of 0 ends: those of the
 // asking initiator port that have the command's reservation key.
-func (c *reservationChange) ended(flags byte, ignore bool) (list []nexusID) {
+func (c *reservationChange) ended(flags byte, ignore bool) (list []reservation.ID) {
 	for _, port := range c.ports(flags) {
-		id := nexusID{c.me.initiator, port}
-		if i := c.next.find(id); i >= 0 && (ignore || c.next.Registrations[i].Key == c.key) {
+		id := reservation.ID{Initiator: c.Me.Initiator, Port: port}
+		if i := c.Next.Find(id); i >= 0 && (ignore || c.Next.Registrations[i].Key == c.key) {
 			list = append(list, id)
 		}
 	}
@@ -104,9 +126,9 @@ func (c *reservationChange) ended(flags byte, ignore bool) (list []nexusID) {
 // registerAll gives the key to the asking initiator port and to those that the TransportIDs name,
 // through one target port or all of them.
 func (c *reservationChange) registerAll(flags byte) {
-	initiators := []string{c.me.initiator}
+	initiators := []string{c.Me.Initiator}
 	if flags&flagSpecPorts != 0 {
-		if c.next.find(c.me) >= 0 { // SPEC_I_PT is only for a nexus that is not registered (SPC-4, 6.16.3)
+		if c.Next.Find(c.Me) >= 0 { // SPEC_I_PT is only for a nexus that is not registered (SPC-4, 6.16.3)
 			c.t.badParam(20)
 			return
 		}
@@ -118,20 +140,8 @@ func (c *reservationChange) registerAll(flags byte) {
 	}
 	for _, i := range initiators {
 		for _, port := range c.ports(flags) {
-			c.put(nexusID{i, port})
+			c.refuse(c.Register(reservation.ID{Initiator: i, Port: port}, c.action))
 		}
-	}
-}
-
-// put registers one nexus with the key.
-func (c *reservationChange) put(id nexusID) {
-	switch i := c.next.find(id); {
-	case i >= 0:
-		c.next.Registrations[i].Key = c.action
-	case len(c.next.Registrations) >= maxRegistrations:
-		c.t.fail(keyIllegal, ascNoResources)
-	default:
-		c.next.Registrations = append(c.next.Registrations, Registration{id.initiator, id.port, c.action})
 	}
 }
 
@@ -186,9 +196,9 @@ func (c *reservationChange) move(p *reservations, mine int) {
 	list := t.Buf[reserveList:t.OutLen]
 	flags, port := t.Buf[17], binary.BigEndian.Uint16(t.Buf[18:])
 	name, size := initiatorPort(list)
-	to := nexusID{name, port}
+	to := reservation.ID{Initiator: name, Port: port}
 	switch {
-	case allRegistrants(p.state.Type), !p.holds(c.me):
+	case reservation.AllRegistrants(p.state.Type), !p.state.Holds(c.Me):
 		t.Status = ReservationConflict
 	case int64(binary.BigEndian.Uint32(t.Buf[20:])) != int64(len(list)):
 		t.fail(keyIllegal, ascParameterListLength)
@@ -198,130 +208,16 @@ func (c *reservationChange) move(p *reservations, mine int) {
 		t.badParam(8)
 	case !slices.ContainsFunc(t.nexus.groups().Groups(), func(g PortGroup) bool { return g.Tag == port }):
 		t.badParam(18)
-	case size == 0 || size != len(list) || to == c.me:
+	case size == 0 || size != len(list) || to == c.Me:
 		t.badParam(reserveList)
 	default:
-		c.next.Generation++
-		c.next.Persist = flags&flagAPTPL != 0
+		c.Next.Generation++
+		c.Next.Persist = flags&flagAPTPL != 0
 		if flags&flagUnregister != 0 {
-			c.next.Registrations = slices.Delete(c.next.Registrations, mine, mine+1)
+			c.Next.Registrations = slices.Delete(c.Next.Registrations, mine, mine+1)
 		}
-		c.put(to)
-		c.next.hold(p.state.Type, to)
-	}
-}
-
-// unregister removes the registration of a nexus. A reservation that no other nexus holds ends with
-// it.
-func (c *reservationChange) unregister(p *reservations, id nexusID) {
-	held := p.holds(id)
-	i := c.next.find(id)
-	c.next.Registrations = slices.Delete(c.next.Registrations, i, i+1)
-	if !held || allRegistrants(c.next.Type) && len(c.next.Registrations) > 0 {
-		return
-	}
-	if c.next.Type >= writeExclusiveRegistrants {
-		c.tell(ascReservationsReleased)
-	}
-	c.next.hold(0, nexusID{})
-}
-
-// tell establishes a unit attention for the nexuses that remain registered.
-func (c *reservationChange) tell(a code) {
-	for _, r := range c.next.Registrations {
-		c.attention[r.id()] = a
-	}
-}
-
-func (c *reservationChange) scope() bool {
-	if c.t.CDB[2]&0xf0 != 0 || !validType(c.kind) {
-		c.t.badField(2)
-		return false
-	}
-	return true
-}
-
-func (c *reservationChange) reserve(p *reservations) {
-	switch {
-	case !c.scope():
-	case p.state.Type == 0:
-		c.next.hold(c.kind, c.me)
-	case !p.holds(c.me) || p.state.Type != c.kind:
-		c.t.Status = ReservationConflict
-	}
-}
-
-func (c *reservationChange) release(p *reservations) {
-	switch {
-	case !c.scope(), !p.holds(c.me):
-		return
-	case p.state.Type != c.kind:
-		c.t.fail(keyIllegal, ascInvalidRelease)
-		return
-	}
-	if c.kind >= writeExclusiveRegistrants {
-		c.tell(ascReservationsReleased)
-	}
-	c.next.hold(0, nexusID{})
-}
-
-func (c *reservationChange) clear() {
-	c.tell(ascReservationsPreempted)
-	c.next.Registrations = nil
-	c.next.hold(0, nexusID{})
-	c.next.Generation++
-}
-
-// preempt removes the registrations that have a key. If the holder of the reservation was one of
-// them, the asking nexus takes the reservation (SPC-4, 5.12.11.2.6).
-func (c *reservationChange) preempt(p *reservations, abort bool) {
-	everyone := allRegistrants(p.state.Type) && c.action == 0
-	takes := everyone || p.state.Type != 0 && !allRegistrants(p.state.Type) && c.action == p.reservationKey()
-	if takes && !c.scope() { // otherwise the scope and the type are ignored
-		return
-	}
-	if c.action == 0 && !everyone {
-		c.t.badParam(8)
-		return
-	}
-	removed := c.removeKeys(everyone, takes)
-	if len(removed) == 0 && !takes {
-		c.t.Status = ReservationConflict
-		return
-	}
-	if takes {
-		if p.state.Type != c.kind {
-			c.tell(ascReservationsReleased)
-		}
-		c.next.hold(c.kind, c.me)
-	}
-	for _, r := range removed {
-		c.attention[r.id()] = ascRegistrationsPreempt
-		if abort {
-			c.abort = append(c.abort, r)
-		}
-	}
-	c.next.Generation++
-	c.dropOrphan()
-}
-
-// removeKeys removes the preempted registrations. The asking nexus keeps its own if it takes the
-// reservation.
-func (c *reservationChange) removeKeys(everyone, takes bool) (removed []Registration) {
-	c.next.Registrations = slices.DeleteFunc(c.next.Registrations, func(r Registration) bool {
-		out := (everyone || r.Key == c.action) && !(takes && r.id() == c.me)
-		if out {
-			removed = append(removed, r)
-		}
-		return out
-	})
-	return removed
-}
-
-// dropOrphan ends a reservation that has no holder any more.
-func (c *reservationChange) dropOrphan() {
-	if allRegistrants(c.next.Type) && len(c.next.Registrations) == 0 {
-		c.next.hold(0, nexusID{})
+		c.refuse(c.Register(to, c.action))
+		c.Next.Hold(p.state.Type, to)
 	}
 }
 

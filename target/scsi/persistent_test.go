@@ -8,6 +8,7 @@ import (
 	"testing"
 
 	"pstorage/blockstore/block"
+	"pstorage/target/internal/reservation"
 )
 
 func (r *rig) reserveOut(action, kind byte, key, serviceKey uint64, flags byte) *Task {
@@ -56,6 +57,16 @@ func trio(t *testing.T, o Options) (holder, member, outsider *rig) {
 	member.register(0xb)
 	return holder, member, outsider
 }
+
+// The types of reservations, as the standard numbers them.
+const (
+	writeExclusive            = 1
+	exclusiveAccess           = 3
+	writeExclusiveRegistrants = 5
+	exclusiveRegistrants      = 6
+	writeExclusiveAll         = 7
+	exclusiveAll              = 8
+)
 
 var allTypes = []byte{writeExclusive, exclusiveAccess, writeExclusiveRegistrants, exclusiveRegistrants, writeExclusiveAll, exclusiveAll}
 
@@ -145,12 +156,12 @@ func TestReservationEndsWithItsLastHolder(t *testing.T) {
 	for _, kind := range allTypes {
 		holder, member, _ := trio(t, Options{})
 		holder.mustOut(prReserve, kind, 0xa, 0)
-		if s := member.reserveOut(prReserve, kind, 0xb, 0, 0).Status; (s == Good) != allRegistrants(kind) {
+		if s := member.reserveOut(prReserve, kind, 0xb, 0, 0).Status; (s == Good) != reservation.AllRegistrants(kind) {
 			t.Errorf("type %d: reserving again by another: %02x", kind, s)
 		}
 		holder.mustOut(prRegister, 0, 0xa, 0)
 		_, left := holder.held()
-		if (left != 0) != allRegistrants(kind) {
+		if (left != 0) != reservation.AllRegistrants(kind) {
 			t.Errorf("type %d: reservation %d after its holder unregistered", kind, left)
 		}
 		if kind == writeExclusiveRegistrants || kind == exclusiveRegistrants {
@@ -187,7 +198,7 @@ func TestPreemptTakesTheReservationAndRemovesTheKeys(t *testing.T) {
 		before, _ := holder.keyList()
 		holder.mustOut(prReserve, kind, 0xa, 0)
 		victim := uint64(0xa)
-		if allRegistrants(kind) {
+		if reservation.AllRegistrants(kind) {
 			victim = 0
 		}
 		member.mustOut(prPreempt, exclusiveAccess, 0xb, victim)
@@ -402,7 +413,7 @@ func TestReservationsOfALostVolumeAreToBeSentAgain(t *testing.T) {
 }
 
 func TestMoreRegistrationsThanAreKeptAreRefused(t *testing.T) {
-	r := newRig(t, Options{Reservations: &kept{state: ReservationState{Registrations: make([]Registration, maxRegistrations)}}})
+	r := newRig(t, Options{Reservations: &kept{state: ReservationState{Registrations: make([]Registration, reservation.MaxRegistrations)}}})
 	if task := r.reserveOut(prRegister, 0, 0, 1, 0); task.sense.key != keyIllegal || task.sense.code != ascNoResources {
 		t.Errorf("status %02x %s", task.Status, describeSense(task))
 	}

@@ -5,6 +5,7 @@ import (
 	"encoding/binary"
 
 	"pstorage/blockstore/block"
+	"pstorage/target/internal/iometrics"
 )
 
 // Limits of UNMAP and WRITE SAME, reported in the block limits page, and of GET LBA STATUS.
@@ -28,12 +29,12 @@ const (
 
 func provisioningCommands() []command {
 	return []command{
-		{op: opUnmap, action: -1, name: "UNMAP", class: UnmapData, traits: medium | writes,
+		{op: opUnmap, action: -1, name: "UNMAP", class: iometrics.UnmapData, traits: medium | writes,
 			usage:   []byte{opUnmap, 0x01, 0, 0, 0, 0, 0x3f, 0xff, 0xff, 0x07},
 			prepare: prepareUnmap, start: startUnmap, step: stepUnmap},
-		{op: opWriteSame10, action: -1, name: "WRITE SAME(10)", class: UnmapData, traits: medium | writes,
+		{op: opWriteSame10, action: -1, name: "WRITE SAME(10)", class: iometrics.UnmapData, traits: medium | writes,
 			usage: usage10(opWriteSame10, 0xf8), prepare: prepareWriteSame, start: startWriteSame, step: stepWriteSame},
-		{op: opWriteSame16, action: -1, name: "WRITE SAME(16)", class: UnmapData, traits: medium | writes,
+		{op: opWriteSame16, action: -1, name: "WRITE SAME(16)", class: iometrics.UnmapData, traits: medium | writes,
 			usage: usage16(opWriteSame16, 0xf9), prepare: prepareWriteSame, start: startWriteSame, step: stepWriteSame},
 		{op: opServiceIn16, action: saGetLBAStatus, name: "GET LBA STATUS", traits: medium | reserveRead | mayBlock,
 			usage:   []byte{opServiceIn16, saGetLBAStatus, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0, 0x07},

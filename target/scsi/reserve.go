@@ -120,19 +120,8 @@ func (p *reservations) reservation() []byte {
 		return p.header(0)
 	}
 	b := p.header(16)
-	b = binary.BigEndian.AppendUint64(b, p.reservationKey())
+	b = binary.BigEndian.AppendUint64(b, p.state.HolderKey())
 	return append(b, 0, 0, 0, 0, 0, p.state.Type, 0, 0)
-}
-
-// reservationKey returns the holder's key; 0 if all registrants hold the reservation.
-func (p *reservations) reservationKey() uint64 {
-	if allRegistrants(p.state.Type) {
-		return 0
-	}
-	if i := p.find(p.state.holder()); i >= 0 {
-		return p.state.Registrations[i].Key
-	}
-	return 0
 }
 
 func (p *reservations) capabilities() []byte {
@@ -150,7 +139,7 @@ func (p *reservations) fullStatus() []byte {
 	var list []byte
 	for _, r := range p.state.Registrations {
 		var holder, kind byte
-		if p.holds(r.id()) {
+		if p.state.Holds(r.ID()) {
 			holder, kind = 1, p.state.Type
 		}
 		id := transportID(r.Initiator)

@@ -3,6 +3,8 @@ package scsi
 import (
 	"encoding/binary"
 	"slices"
+
+	"pstorage/target/internal/iometrics"
 )
 
 const (
@@ -13,39 +15,7 @@ const (
 
 	// overwriteHeader precedes the pattern in the parameter list.
 	overwriteHeader = 4
-	// maxPattern is the largest logical block.
-	maxPattern = 4096
 )
-
-// Sanitization is a SANITIZE operation that is under way or has failed. It is saved with the
-// reservations of the volume.
-type Sanitization struct {
-	Action       byte // service action; 0: there is none
-	Unrestricted bool // AUSE: EXIT FAILURE MODE ends the failure
-	Failed       bool
-	Passes       byte // over the medium
-	Invert       bool // invert the pattern in every other pass; the last pass writes it as it is
-	Pattern      []byte
-
-	Pass byte  // passes that are done
-	Done int64 // bytes of the next pass that are done, durably
-}
-
-// Valid reports whether this device can have saved it.
-func (s *Sanitization) Valid() bool {
-	switch s.Action {
-	case 0:
-		return s.Passes == 0 && s.Pass == 0 && s.Done == 0 && len(s.Pattern) == 0
-	case saBlockErase:
-		return s.Passes == 1 && s.Pass <= 1 && s.Done >= 0 && len(s.Pattern) == 0
-	case saOverwrite:
-		return s.Passes > 0 && s.Passes <= passesField && s.Pass <= s.Passes && s.Done >= 0 && len(s.Pattern) > 0 && len(s.Pattern) <= maxPattern
-	}
-	return false
-}
-
-// active reports whether there is work left.
-func (s *Sanitization) active() bool { return s.Action != 0 && !s.Failed }
 
 // sanitizeCommands leaves out CRYPTOGRAPHIC ERASE, since there is no key to destroy.
 func sanitizeCommands() []command {
@@ -53,9 +23,9 @@ func sanitizeCommands() []command {
 		return []byte{opSanitize, flagImmediate | flagUnrestricted | action, 0, 0, 0, 0, 0, 0xff, 0xff, 0x07}
 	}
 	return []command{
-		{op: opSanitize, action: saOverwrite, name: "SANITIZE, OVERWRITE", class: WriteData, traits: medium | writes | mayBlock,
+		{op: opSanitize, action: saOverwrite, name: "SANITIZE, OVERWRITE", class: iometrics.WriteData, traits: medium | writes | mayBlock,
 			usage: usage(saOverwrite), prepare: prepareSanitize, start: startSanitize},
-		{op: opSanitize, action: saBlockErase, name: "SANITIZE, BLOCK ERASE", class: UnmapData, traits: medium | writes | mayBlock,
+		{op: opSanitize, action: saBlockErase, name: "SANITIZE, BLOCK ERASE", class: iometrics.UnmapData, traits: medium | writes | mayBlock,
 			usage: usage(saBlockErase), prepare: prepareSanitize, start: startSanitize},
 		{op: opSanitize, action: saExitFailure, name: "SANITIZE, EXIT FAILURE MODE", traits: writes | mayBlock,
 			usage: usage(saExitFailure), prepare: prepareSanitize, start: startBlocking},

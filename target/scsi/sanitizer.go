@@ -68,7 +68,7 @@ func (u *LU) initSanitizer() {
 // Resume continues an operation that was under way when the volume was closed. It is called once,
 // before the LU is used.
 func (u *LU) Resume() {
-	if s := u.kept().Sanitize; s.active() && u.host.BeginBackground() {
+	if s := u.kept().Sanitize; s.Active() && u.host.BeginBackground() {
 		u.sanitizer.working.Add(1)
 		go u.sanitize(s, false)
 	}

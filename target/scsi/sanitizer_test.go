@@ -282,7 +282,7 @@ func TestWhatIsSanitizedIsKeptFirst(t *testing.T) {
 			t.Errorf("%d answers, %d writes and %d attempts while it cannot be kept", len(done), len(dev.written()), kept.saves)
 		}
 		kept.failing(false)
-		if task := <-done; task.Status != Good || !kept.state.Sanitize.active() {
+		if task := <-done; task.Status != Good || !kept.state.Sanitize.Active() {
 			t.Errorf("status %x, kept %+v", task.Status, kept.state.Sanitize)
 		}
 		kept.failing(true)
@@ -319,7 +319,7 @@ func TestADeviceThatIsGoneLeavesTheOperationToTheNextUnit(t *testing.T) {
 				t.Error(describeSense(task))
 			}
 			synctest.Wait()
-			if host.works != 1 || host.rests != 1 || host.failures != 1 || kept.state.Sanitize.active() == early {
+			if host.works != 1 || host.rests != 1 || host.failures != 1 || kept.state.Sanitize.Active() == early {
 				t.Errorf("%+v, kept %+v", host, kept.state.Sanitize)
 			}
 			r.lu.Close()

@@ -52,7 +52,7 @@ func (u *LU) Refresh() (fenced bool, err error) {
 	was := u.pr.state
 	u.adoptReservations(now)
 	u.followRelease()
-	return now.Type != 0 && (now.Type != was.Type || now.holder() != was.holder() || now.Generation != was.Generation), nil
+	return now.Fences(&was), nil
 }
 
 // adoptReservations makes a loaded state valid. The caller holds pr.saving.

@@ -5,6 +5,7 @@ import (
 	"sync/atomic"
 
 	"pstorage/blockstore/block"
+	"pstorage/target/internal/iometrics"
 )
 
 // Task is one command. The transport owns it and may use it again after Reset.
@@ -101,9 +102,9 @@ func CommandName(number int) string {
 }
 
 // Class says what kind of work the command is, for metrics.
-func (t *Task) Class() Class {
+func (t *Task) Class() iometrics.Class {
 	if t.cmd == nil {
-		return Other
+		return iometrics.Other
 	}
 	return t.cmd.class
 }

@@ -28,10 +28,11 @@ const (
 	// Target and LUN are what users write to.
 	Target = "iqn.2014-04.com.pstorage:moved"
 	LUN    = 1
+	// Subsystem replaces Target in a lab of NewRoutedSubsystem.
+	Subsystem = "nqn.2014-04.com.pstorage:moved"
 	// Resource is the target's name for shaman.
 	Resource = "iscsi:" + Target
 
-	targetName = "moved"
 	targetSize = "64M"
 	// commandTimeout bounds each command of an administrator.
 	commandTimeout = "60s"
@@ -45,18 +46,19 @@ type Lab struct {
 
 	front   *hosts.Switch
 	servers string
+	target  string
 
 	client *hosts.Host
 }
 
 // New starts a cluster in a folder, all of whose hosts have joined.
 func New(ctx context.Context, binary, dir string, nodes int) (*Lab, error) {
-	return start(ctx, binary, dir, nodes, (*Lab).connectFront)
+	return start(ctx, binary, dir, nodes, Target, (*Lab).connectFront)
 }
 
 // start is New with a function that connects the hosts with the switch of the initiators, and
 // returns the target's portals.
-func start(ctx context.Context, binary, dir string, nodes int, connect func(*Lab) ([]string, error)) (_ *Lab, err error) {
+func start(ctx context.Context, binary, dir string, nodes int, target string, connect func(*Lab) ([]string, error)) (_ *Lab, err error) {
 	var names []string
 	for i := range nodes {
 		names = append(names, "node"+strconv.Itoa(i+1))
@@ -66,7 +68,7 @@ func start(ctx context.Context, binary, dir string, nodes int, connect func(*Lab
 	if err != nil {
 		return nil, err
 	}
-	l := &Lab{Cluster: c, client: c.Net.Host(nodes)}
+	l := &Lab{Cluster: c, target: target, client: c.Net.Host(nodes)}
 	defer func() {
 		if err != nil {
 			err = errors.Join(err, l.Close())
@@ -110,14 +112,17 @@ func (l *Lab) connectFront() (portals []string, err error) {
 }
 
 func (l *Lab) createTarget(ctx context.Context, portals []string) error {
-	create := []string{"iscsi", "create", "-n", targetName}
+	create := []string{"iscsi", "create", "-n", l.target}
+	if l.target == Subsystem {
+		create[0] = "nvme"
+	}
 	for _, portal := range portals {
 		create = append(create, "-a", portal)
 	}
 	for _, command := range [][]string{
 		create,
-		{"iscsi", "lun-add", "-t", targetName, "-l", strconv.Itoa(LUN), "-s", targetSize},
-		{"iscsi", "start", "-t", targetName, "--wait", commandTimeout},
+		{"iscsi", "lun-add", "-t", l.target, "-l", strconv.Itoa(LUN), "-s", targetSize},
+		{"iscsi", "start", "-t", l.target, "--wait", commandTimeout},
 	} {
 		if _, err := l.Nodes[0].Run(ctx, command...); err != nil {
 			return err
@@ -126,6 +131,8 @@ func (l *Lab) createTarget(ctx context.Context, portals []string) error {
 	_, err := l.Served(ctx)
 	return err
 }
+
+func (l *Lab) resource() string { return "iscsi:" + l.target }
 
 // Served waits until a node serves the target, and returns which one.
 func (l *Lab) Served(ctx context.Context) (*Node, error) { return l.servedNotBy(ctx, nil) }
@@ -139,7 +146,7 @@ func (l *Lab) AwaitOther(ctx context.Context, n *Node) error {
 func (l *Lab) servedNotBy(ctx context.Context, not *Node) (*Node, error) {
 	return l.await(ctx, func(state views.HA) (*Node, error) {
 		for _, r := range state.Resources {
-			if r.Name != Resource && !slices.Contains(r.Targets, Target) {
+			if r.Name != l.resource() && !slices.Contains(r.Targets, l.target) {
 				continue
 			}
 			for _, n := range l.Nodes {
@@ -213,7 +220,7 @@ func (l *Lab) After(n *Node) *Node { return l.Nodes[(n.index+1)%len(l.Nodes)] }
 
 // Move moves the target to a node by plan.
 func (l *Lab) Move(ctx context.Context, to *Node) error {
-	if _, err := l.Run(ctx, "shaman", "move-to", Resource, to.Name); err != nil {
+	if _, err := l.Run(ctx, "shaman", "move-to", l.resource(), to.Name); err != nil {
 		return err
 	}
 	at, err := l.Served(ctx)

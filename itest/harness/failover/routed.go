@@ -11,7 +11,12 @@ const Router = frontSubnet + "254"
 
 // NewRouted is New with a target that has a fixed portal on every node, each in its own subnet.
 func NewRouted(ctx context.Context, binary, dir string, nodes int) (*Lab, error) {
-	return start(ctx, binary, dir, nodes, (*Lab).connectRouted)
+	return start(ctx, binary, dir, nodes, Target, (*Lab).connectRouted)
+}
+
+// NewRoutedSubsystem is NewRouted with an NVMe subsystem.
+func NewRoutedSubsystem(ctx context.Context, binary, dir string, nodes int) (*Lab, error) {
+	return start(ctx, binary, dir, nodes, Subsystem, (*Lab).connectRouted)
 }
 
 func (l *Lab) connectRouted() (portals []string, err error) {

@@ -6,6 +6,7 @@ import (
 	"encoding/binary"
 	"errors"
 	"fmt"
+	"net"
 	"os"
 	"sync"
 	"time"
@@ -209,6 +210,15 @@ func (l *Lab) LoginAt(ip string, o iscsi.Options) (s *iscsi.Session, err error) 
 		return nil, err
 	}
 	return s, nil
+}
+
+// DialAt connects to an address from the user's network.
+func (l *Lab) DialAt(address string) (conn net.Conn, err error) {
+	err = l.connect(func() (err error) {
+		conn, err = net.DialTimeout("tcp", address, loginTimeout)
+		return err
+	})
+	return conn, err
 }
 
 // Await waits until the user has made some more requests.

@@ -1,4 +1,4 @@
-package iscsi
+package netio
 
 import (
 	"io"
@@ -11,9 +11,15 @@ import (
 	"pstorage/cs/wire/polling"
 )
 
-// receiver reads from a connection. It has a buffer only while there is something to read, so an
+// ReceiveBuffer holds the longest PDU that a server accepts, and many short ones.
+const ReceiveBuffer = 320 << 10
+
+// Receiver reads from a connection. It has a buffer only while there is something to read, so an
 // idle session holds none.
-type receiver struct {
+type Receiver struct {
+	// Soon says that no command is under way, so the client sends next.
+	Soon bool
+
 	conn net.Conn
 	raw  syscall.RawConn // nil: not a socket of the operating system
 	try  func(fd uintptr) bool
@@ -26,13 +32,13 @@ type receiver struct {
 	waited     bool // for a client on this host
 	local      bool // the client is on this host
 	yielder    yielder
-	soon       bool // no command is under way, so the client sends next
 	polling    polling.Reader
 }
 
-var receiveBuffers = sync.Pool{New: func() any { b := make([]byte, receiveBuffer); return &b }}
+var receiveBuffers = sync.Pool{New: func() any { b := make([]byte, ReceiveBuffer); return &b }}
 
-func (r *receiver) init(c net.Conn) {
+// Init attaches the receiver to a connection.
+func (r *Receiver) Init(c net.Conn) {
 	r.conn = c
 	if sc, ok := c.(syscall.Conn); ok {
 		r.raw, _ = sc.SyscallConn()
@@ -41,7 +47,7 @@ func (r *receiver) init(c net.Conn) {
 	r.try = r.attempt
 }
 
-func (r *receiver) equip() {
+func (r *Receiver) equip() {
 	if r.rx == nil {
 		r.pooled = receiveBuffers.Get().(*[]byte)
 		r.rx = *r.pooled
@@ -49,15 +55,15 @@ func (r *receiver) equip() {
 }
 
 // rest returns the buffer to the pool if it is empty.
-func (r *receiver) rest() {
+func (r *Receiver) rest() {
 	if r.head == r.tail && r.rx != nil {
 		receiveBuffers.Put(r.pooled)
 		r.pooled, r.rx, r.head, r.tail = nil, nil, 0, 0
 	}
 }
 
-// fill reads what has arrived, at least one byte. It waits without a buffer.
-func (r *receiver) fill() (int, error) {
+// Fill reads what has arrived, at least one byte. It waits without a buffer.
+func (r *Receiver) Fill() (int, error) {
 	if r.raw == nil {
 		r.equip()
 		n, err := r.conn.Read(r.rx[r.tail:])
@@ -72,7 +78,7 @@ func (r *receiver) fill() (int, error) {
 }
 
 // attempt reads once. It returns false if nothing has arrived yet.
-func (r *receiver) attempt(fd uintptr) bool {
+func (r *Receiver) attempt(fd uintptr) bool {
 	if r.waited {
 		r.waited = false
 		r.yielder.wake()
@@ -87,7 +93,7 @@ func (r *receiver) attempt(fd uintptr) bool {
 		case e == unix.EINTR:
 			continue
 		case e == unix.EAGAIN:
-			if r.soon && r.polling.Again() {
+			if r.Soon && r.polling.Again() {
 				continue
 			}
 			r.rest()
@@ -101,5 +107,21 @@ func (r *receiver) attempt(fd uintptr) bool {
 			r.n, r.err = n, nil
 		}
 		return true
+	}
+}
+
+// Unread returns the bytes that have arrived. They are valid until the next Compact or Fill.
+func (r *Receiver) Unread() []byte { return r.rx[r.head:r.tail] }
+
+// Skip marks n bytes as read.
+func (r *Receiver) Skip(n int) { r.head += n }
+
+// Compact moves the unread bytes to the front of the buffer.
+func (r *Receiver) Compact() {
+	if r.head == r.tail {
+		r.head, r.tail = 0, 0
+	} else if r.head > 0 {
+		r.tail = copy(r.rx, r.Unread())
+		r.head = 0
 	}
 }

@@ -1,4 +1,4 @@
-package iscsi
+package netio
 
 import (
 	"net"
@@ -10,25 +10,29 @@ import (
 	"pstorage/cs/wire/polling"
 )
 
-// maxVectors is how many pieces one system call writes.
-const maxVectors = 128
+// MaxVectors is how many pieces one system call writes.
+const MaxVectors = 128
 
-// socket writes several pieces with one system call that does not block. It exists only for
+// Socket writes several pieces with one system call that does not block. It exists only for
 // connections that are sockets of the operating system. For others (pipes in tests) the writer
 // goroutine does all writing.
-type socket struct {
+type Socket struct {
 	raw  syscall.RawConn
 	once func(fd uintptr) bool // writes what it can and never waits
 	wait func(fd uintptr) bool // waits until it could write something
 
-	vec  [maxVectors]unix.Iovec
+	vec  [MaxVectors]unix.Iovec
 	iov  []unix.Iovec // what is left, of vec
 	err  error
 	more bool // something is left
 	n    int  // bytes written
+
+	poll   func(fd uintptr)
+	hungUp bool // its result
 }
 
-func newSocket(c net.Conn) *socket {
+// NewSocket returns nil if the connection is no socket of the operating system.
+func NewSocket(c net.Conn) *Socket {
 	sc, ok := c.(syscall.Conn)
 	if !ok {
 		return nil
@@ -37,15 +41,16 @@ func newSocket(c net.Conn) *socket {
 	if err != nil {
 		return nil
 	}
-	s := &socket{raw: raw}
+	s := &Socket{raw: raw}
 	s.once = func(fd uintptr) bool { s.writev(fd); return true }
 	s.wait = func(fd uintptr) bool { s.writev(fd); return !s.more || s.err != nil || s.n > 0 }
+	s.poll = s.pollHangUp
 	return s
 }
 
-// write writes as much of the pieces as it can without waiting. With wait set, it waits until it
+// Write writes as much of the pieces as it can without waiting. With wait set, it waits until it
 // can write something. It returns how many bytes it has written.
-func (s *socket) write(pieces [][]byte, wait bool) (int, error) {
+func (s *Socket) Write(pieces [][]byte, wait bool) (int, error) {
 	s.iov = s.vec[:0]
 	for _, p := range pieces {
 		v := unix.Iovec{Base: unsafe.SliceData(p)}
@@ -63,7 +68,7 @@ func (s *socket) write(pieces [][]byte, wait bool) (int, error) {
 	return s.n, s.err
 }
 
-func (s *socket) writev(fd uintptr) {
+func (s *Socket) writev(fd uintptr) {
 	for s.more && s.err == nil {
 		n, e := polling.Send(fd, s.iov)
 		switch e {
@@ -79,7 +84,7 @@ func (s *socket) writev(fd uintptr) {
 }
 
 // advance removes what was written from the vectors.
-func (s *socket) advance(n int) {
+func (s *Socket) advance(n int) {
 	s.n += n
 	for len(s.iov) > 0 && n >= int(s.iov[0].Len) {
 		n -= int(s.iov[0].Len)
@@ -89,4 +94,17 @@ func (s *socket) advance(n int) {
 		s.iov[0].Base = (*byte)(unsafe.Add(unsafe.Pointer(s.iov[0].Base), n))
 		s.iov[0].SetLen(int(s.iov[0].Len) - n)
 	}
+}
+
+// IsClosed reports whether the peer has closed or reset the connection, even if some of its data is
+// still unread. Only one goroutine may call it at a time, also during a Write.
+func (s *Socket) IsClosed() bool { return s.raw.Control(s.poll) != nil || s.hungUp }
+
+// pollHangUp never blocks, so it need not tell the runtime, whose monitor thread would wake up.
+func (s *Socket) pollHangUp(fd uintptr) {
+	request, timeout, e := unix.PollFd{Fd: int32(fd), Events: unix.POLLRDHUP}, unix.Timespec{}, unix.EINTR
+	for e == unix.EINTR {
+		_, _, e = unix.RawSyscall6(unix.SYS_PPOLL, uintptr(unsafe.Pointer(&request)), 1, uintptr(unsafe.Pointer(&timeout)), 0, 0, 0)
+	}
+	s.hungUp = e != 0 || request.Revents != 0
 }

@@ -1,4 +1,4 @@
-package iscsi
+package san
 
 import (
 	"crypto/subtle"
@@ -27,4 +27,8 @@ func (Secret) LogValue() slog.Value { return slog.StringValue(hidden) }
 // MarshalText hides the secret.
 func (Secret) MarshalText() ([]byte, error) { return []byte(hidden), nil }
 
-func (s Secret) equal(o Secret) bool { return subtle.ConstantTimeCompare(s.bytes, o.bytes) == 1 }
+// Bytes returns the secret itself, which the caller must not change.
+func (s Secret) Bytes() []byte { return s.bytes }
+
+// Equal compares two secrets in constant time.
+func (s Secret) Equal(o Secret) bool { return subtle.ConstantTimeCompare(s.bytes, o.bytes) == 1 }

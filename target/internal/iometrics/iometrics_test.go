@@ -1,4 +1,4 @@
-package iscsi
+package iometrics
 
 import (
 	"strconv"
@@ -13,9 +13,10 @@ func TestHistogramsAreShortenedOnlyForManyVolumes(t *testing.T) {
 		{maxDetailed + 1, maxDetailed + 1, len(latencyBuckets) / 2},
 	} {
 		registry := prometheus.NewPedanticRegistry()
-		m := newMetrics(registry)
+		m := New("iscsi", "SCSI", "GOOD")
+		registry.MustRegister(m)
 		for i := range c.volumes {
-			m.meter(strconv.Itoa(i)).class[0].latency.Observe(0.001)
+			m.Meter(strconv.Itoa(i)).class[0].latency.Observe(0.001)
 		}
 		families, err := registry.Gather()
 		if err != nil {

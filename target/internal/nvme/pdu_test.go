@@ -1,0 +1,88 @@
+package nvme
+
+import (
+	"io"
+	"slices"
+	"testing"
+	"testing/synctest"
+
+	host "pstorage/itest/harness/nvme"
+)
+
+func TestAMalformedPDUEndsOnlyItsConnection(t *testing.T) {
+	for name, damage := range map[string]func([]byte){
+		"type":          func(b []byte) { b[0] = 0x42 },
+		"header length": func(b []byte) { b[2]++ },
+		"header digest": func(b []byte) { b[48]++ },
+		"digest flag":   func(b []byte) { b[1] = 0 },
+	} {
+		t.Run(name, func(t *testing.T) {
+			inLab(t, func(t *testing.T, l *lab) {
+				c, err := l.try(host.Options{Host: hostA, Digests: true})
+				must(t, err)
+				q, err := c.AddQueue(2)
+				must(t, err)
+				capsule := q.Encode(host.Write(1, 0, filled(1, 512)))
+				damage(capsule)
+				_, err = q.Write(capsule)
+				must(t, err)
+				expect(t, q.Receive(), host.ErrTerminated)
+				expect(t, q.Receive(), io.EOF)
+				expectData(t, c.IO, 0, filled(0, 512))
+			})
+		})
+	}
+}
+
+func TestDamagedDataIsNotWritten(t *testing.T) {
+	inLab(t, func(t *testing.T, l *lab) {
+		c, err := l.try(host.Options{Host: hostA, Digests: true})
+		must(t, err)
+		write := host.Write(1, 0, filled(1, 512))
+		capsule := c.IO.Encode(write)
+		capsule[200]++
+		_, err = c.IO.Write(capsule)
+		must(t, err)
+		expect(t, c.IO.Wait(write), host.DamagedData)
+		expectData(t, c.IO, 0, filled(0, 512))
+	})
+}
+
+func seedCapsule(c *host.Command) []byte {
+	b := slices.Concat([]byte{pduCommand, 0, byte(commandHeader), 7: 0}, c.Entry[:], c.Out)
+	if b[8+39] = sglTransport; len(c.Out) > 0 {
+		b[3], b[8+39] = byte(commandHeader), sglInCapsule
+	}
+	le.PutUint32(b[4:], uint32(len(b)))
+	le.PutUint32(b[8+32:], uint32(len(c.In)+len(c.Out)))
+	return b
+}
+
+// FuzzQueue sends bytes to a connected queue. Whatever they are, the server must free everything
+// once the host is gone.
+func FuzzQueue(f *testing.F) {
+	for _, c := range []*host.Command{host.Write(1, 0, filled(1, 512)), host.Read(1, 0, 512), host.Deallocate(1, [2]uint64{0, 8}), host.Register(1, 1),
+		host.Acquire(1, 1, 1), host.Identify(1, 0), host.Log(logANA, 64), host.Event(), host.New(opWrite, 1).Expecting(512)} {
+		f.Add(false, seedCapsule(c))
+		f.Add(true, seedCapsule(c))
+	}
+	f.Add(false, append(seedCapsule(host.Compare(1, 0, filled(0, 512)).Fused(1)), seedCapsule(host.Write(1, 0, filled(1, 512)).Fused(2))...))
+	f.Add(false, append(seedCapsule(host.New(opWrite, 1).Expecting(512)), pduH2CData, 0, 24, 24, 25, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 1, 0, 0, 0, 0, 0, 0, 0, 9))
+	f.Fuzz(func(t *testing.T, isAdmin bool, input []byte) {
+		inLab(t, func(t *testing.T, l *lab) {
+			c := l.connect(hostA)
+			q := c.IO
+			if isAdmin {
+				q = c.Admin
+			}
+			go io.Copy(io.Discard, q)
+			_, _ = q.Write(input) // the server may close the connection first
+			synctest.Wait()
+			c.Close()
+			must(t, l.server.Shutdown(t.Context()))
+			if opens, _ := l.counts(); opens != 0 || l.server.memory.Load() != defaultMemory {
+				t.Errorf("%d opens and %d bytes of the budget are left", opens, l.server.memory.Load())
+			}
+		})
+	})
+}
