@@ -223,6 +223,10 @@ func warnOfClaims(c *Client, all []*metapb.Claim) {
 	list := views.NewClaims(all)
 	for _, one := range list[:min(len(list), maxClaimWarnings)] {
 		client, name := views.Printable(one.Client), views.Printable(one.Name)
+		if one.Protocol == "nvme" {
+			c.notify(Warning, "host %s may still hold the old data of %s; its device is removed before it can write again", client, name)
+			continue
+		}
 		arguments := shell.Quote(name) + " " + shell.Quote(client)
 		if strings.HasPrefix(name, "-") {
 			arguments = "-- " + arguments

@@ -5,6 +5,7 @@ import (
 	"slices"
 	"strings"
 
+	"pstorage/internal/nqn"
 	"pstorage/meta/discovery"
 	"pstorage/target/iscsi"
 )
@@ -12,8 +13,8 @@ import (
 // initiatorLine begins the line of /etc/iscsi/initiatorname.iscsi, which people copy as a whole.
 const initiatorLine = "initiatorname="
 
-// initiatorKinds are the prefixes of initiators' names (RFC 7143, 4.2.7).
-var initiatorKinds = []string{"iqn.", "eui.", "naa."}
+// initiatorKinds are the prefixes of initiators' names (RFC 7143, 4.2.7), and of NVMe hosts.
+var initiatorKinds = []string{"iqn.", "eui.", "naa.", "nqn."}
 
 // parseInitiators parses the names of initiators, one or more in each text. No name, or a wildcard
 // alone, stands for all initiators, and iscsi.NoInitiator alone for none. It refuses any other name
@@ -67,8 +68,24 @@ func InitiatorNames(text string) ([]string, error) {
 	return slices.Compact(names), err
 }
 
+// checkProtocol refuses initiators that cannot connect to a target, because their names are those
+// of the other protocol.
+func checkProtocol(target string, initiators []string) error {
+	for _, name := range initiators {
+		switch isHost := strings.HasPrefix(strings.ToLower(name), "nqn."); {
+		case name == iscsi.NoInitiator, isHost == nqn.Is(target):
+		case isHost:
+			return Errorf(Invalid, "%s is the name of an NVMe host, but %s is an iSCSI target; use the initiator's iSCSI name", name, target)
+		default:
+			return Errorf(Invalid, "%s is an iSCSI name, but %s is an NVMe subsystem; use the host's NQN (Linux: /etc/nvme/hostnqn)", name, target)
+		}
+	}
+	return nil
+}
+
 func checkInitiator(name string) error {
-	const right = "use its iSCSI name, iqn.... (Linux: /etc/iscsi/initiatorname.iscsi; Windows: iscsicli; ESXi: esxcli iscsi adapter list)"
+	const right = "use its iSCSI name, iqn.... (Linux: /etc/iscsi/initiatorname.iscsi; Windows: iscsicli; ESXi: esxcli iscsi adapter list), " +
+		"or for NVMe its NQN (/etc/nvme/hostnqn)"
 	if _, err := netip.ParseAddr(strings.Trim(name, "[]")); err == nil {
 		return Errorf(Invalid, "initiator %s: initiators cannot be selected by address; %s", name, right)
 	}

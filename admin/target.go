@@ -14,6 +14,8 @@ import (
 	"google.golang.org/grpc/status"
 
 	"pstorage/admin/views"
+	"pstorage/internal/nqn"
+	"pstorage/meta/fsm"
 	"pstorage/meta/targetpb"
 	"pstorage/target/iscsi"
 )
@@ -54,12 +56,13 @@ func callTargets[R, T any](ctx context.Context, c *Client, what string, method r
 	return reply, err
 }
 
-// IQN returns the full name of a target. All operations accept a name without its prefix.
+// IQN returns the full name of a target. All operations accept the name of an iSCSI target without
+// its prefix. A target that is named by an NQN is an NVMe subsystem.
 func IQN(name string) (string, error) {
 	switch head, _, _ := strings.Cut(name, "."); {
 	case name == "":
 		return "", Errorf(Invalid, "a target name is required (for example, -t %stest1)", iscsi.DefaultPrefix)
-	case head == "iqn" || head == "eui" || head == "naa":
+	case head == "iqn" || head == "eui" || head == "naa" || nqn.Is(name):
 		return name, nil
 	}
 	return iscsi.DefaultPrefix + name, nil
@@ -86,7 +89,7 @@ func (c *Client) findTarget(ctx context.Context, what, iqn string, sessions bool
 	request := &targetpb.ListTargetsRequest{Name: iqn, Sessions: sessions, KnowsMasks: true}
 	reply, err := callTargets(ctx, c, what+" "+iqn, targetpb.TargetsClient.ListTargets, request)
 	if err == nil && len(reply.GetTargets()) != 1 {
-		err = Errorf(NotFound, "target %s does not exist; run %q to list the targets", iqn, "pstorage-iscsi list")
+		err = Errorf(NotFound, "target %s does not exist; run %q to list the targets", iqn, listCommand(iqn))
 	}
 	if err != nil {
 		return nil, reply.GetRefused(), err
@@ -94,7 +97,14 @@ func (c *Client) findTarget(ctx context.Context, what, iqn string, sessions bool
 	return reply.Targets[0], reply.Refused, nil
 }
 
-// Targets returns all iSCSI targets, without their sessions.
+func listCommand(target string) string {
+	if nqn.Is(target) {
+		return "pstorage nvme list"
+	}
+	return "pstorage-iscsi list"
+}
+
+// Targets returns all iSCSI targets and NVMe subsystems, without their sessions.
 func (c *Client) Targets(ctx context.Context) ([]views.Target, error) {
 	host, err := c.ThisHost()
 	if err != nil {
@@ -142,13 +152,22 @@ func (c *Client) CreateTarget(ctx context.Context, name string, o CreateTargetOp
 	if name == "" {
 		return views.Target{}, Errorf(Invalid, "a target name is required (-n NAME)")
 	}
+	if short, is := strings.CutPrefix(name, nqn.Prefix); is && strings.HasPrefix(short, "iqn.") {
+		return views.Target{}, Errorf(Invalid, "%s is an iSCSI name; give an NVMe subsystem a short name or an NQN", short)
+	}
 	return c.onTarget(name, func(iqn string, host Host) (_ *targetpb.Target, err error) {
 		request := &targetpb.CreateTargetRequest{Name: iqn, Account: o.Account, Mutual: o.Mutual, Comment: o.Comment,
 			Host: host.Name, HostId: host.ID, Boot: host.Boot}
+		if nqn.Is(iqn) {
+			if err := c.requireLevel(ctx, fsm.NVMeLevel, "NVMe subsystems"); err != nil {
+				return nil, err
+			}
+		}
 		if request.Portals, err = c.portals(ctx, o.Portals); err != nil {
 			return nil, err
 		}
-		if request.Initiators, err = parseInitiators(o.Initiators); err != nil {
+		request.Initiators, err = parseInitiators(o.Initiators)
+		if err = cmp.Or(err, checkProtocol(iqn, request.Initiators)); err != nil {
 			return nil, err
 		}
 		return callTargets(ctx, c, "create target "+name, targetpb.TargetsClient.CreateTarget, request)
@@ -236,6 +255,9 @@ func (c *Client) SetTarget(ctx context.Context, name string, o SetTargetOptions)
 		return view, Errorf(Invalid, "nothing to change: specify addresses, accounts, initiators, a portal group state or a comment")
 	}
 	return c.onTarget(name, func(iqn string, _ Host) (*targetpb.Target, error) {
+		if err := checkProtocol(iqn, slices.Concat(request.Initiators.GetNames(), request.AddInitiators)); err != nil {
+			return nil, err
+		}
 		if request.Name = iqn; len(o.States) > 0 {
 			now, _, err := c.findTarget(ctx, "target", iqn, false)
 			if err != nil {

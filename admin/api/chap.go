@@ -10,10 +10,10 @@ import (
 // chapCollection is the only one whose requests have passwords.
 const chapCollection = "chap-accounts"
 
-// CHAPAccount authenticates iSCSI initiators or targets. No response has its password.
+// CHAPAccount authenticates initiators or targets. No response has its password.
 type CHAPAccount struct {
 	Name    string    `json:"name"`
-	Targets []string  `json:"targets" doc:"The IQNs of the targets that use it."`
+	Targets []string  `json:"targets" doc:"The IQNs and NQNs of the targets that use it."`
 	Changed time.Time `json:"changed_at,omitzero"`
 }
 
@@ -26,7 +26,7 @@ type CHAPAccountPath struct {
 
 // UpdateCHAPAccountRequest has the password for later logins. Sessions stay connected.
 type UpdateCHAPAccountRequest struct {
-	Password string `json:"password" format:"password" doc:"12 to 255 bytes. Windows accepts at most 16. It cannot be read back."`
+	Password string `json:"password" format:"password" doc:"12 to 255 bytes, at most 16 for Windows, or a DH-HMAC-CHAP secret. It cannot be read back."`
 }
 
 // CreateCHAPAccountRequest describes a new CHAP account.

@@ -12,7 +12,7 @@ import (
 type Claim struct {
 	Name     string `json:"name" doc:"The export or volume, or TARGET/LUN."`
 	Client   string `json:"client" doc:"An address or an initiator name."`
-	Protocol string `json:"protocol" doc:"nbd or iscsi."`
+	Protocol string `json:"protocol" doc:"nbd, iscsi or nvme."`
 	Volume   string `json:"volume,omitempty" doc:"The volume that has the name now."`
 	State    string `json:"state" doc:"current; stale if the name leads to other data or to none; refused if the client has tried to connect since."`
 }

@@ -8,12 +8,12 @@ import (
 	"pstorage/admin/views"
 )
 
-// HostGroup is a named set of iSCSI initiators that LUNs can be limited to.
+// HostGroup is a named set of initiators that LUNs can be limited to.
 type HostGroup struct {
 	Name       string   `json:"name"`
 	Initiators []string `json:"initiators"`
 	Account    string   `json:"account,omitempty" doc:"The CHAP account with which the members must authenticate."`
-	Targets    []string `json:"targets" doc:"The IQNs of the targets whose LUNs use it."`
+	Targets    []string `json:"targets" doc:"The IQNs and NQNs of the targets whose LUNs use it."`
 }
 
 func newHostGroup(g views.HostGroup) HostGroup {
@@ -57,7 +57,7 @@ func groupsOption(groups *[]string) []string {
 
 func hostGroupRoutes() []route {
 	return []route{
-		{"GET /host-groups", "listHostGroups", clusterViewers, 200, "List groups of iSCSI initiators", by((*caller).listHostGroups)},
+		{"GET /host-groups", "listHostGroups", clusterViewers, 200, "List groups of initiators and NVMe hosts", by((*caller).listHostGroups)},
 		{"POST /host-groups", "createHostGroup", clusterAdmins, 201, "Create a host group", by((*caller).createHostGroup)},
 		{"GET /host-groups/{group}", "getHostGroup", clusterViewers, 200, "Get a host group", by((*caller).getHostGroup)},
 		{"PATCH /host-groups/{group}", "updateHostGroup", clusterAdmins, 200, "Change a host group", by((*caller).updateHostGroup)},

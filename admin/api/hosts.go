@@ -15,7 +15,7 @@ type Host struct {
 	State            string            `json:"state" doc:"active, degraded, down, disk warning, or the status in high availability."`
 	FrontEnd         bool              `json:"front_end" doc:"Its target daemon is running, so it can serve attached volumes."`
 	ChunkServers     []ChunkServer     `json:"chunk_servers"`
-	Targets          []string          `json:"targets" doc:"The IQNs of the iSCSI targets that are registered on it."`
+	Targets          []string          `json:"targets" doc:"The IQNs and NQNs of the targets that are registered on it."`
 	Resources        []string          `json:"resources" doc:"The other highly available resources that it serves."`
 	HighAvailability *HighAvailability `json:"high_availability,omitempty" doc:"Absent unless the host has joined."`
 }

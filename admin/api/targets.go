@@ -4,13 +4,16 @@ import (
 	"cmp"
 	"context"
 
+	"github.com/danielgtaylor/huma/v2"
+
 	"pstorage/admin"
 	"pstorage/admin/views"
 )
 
-// Target is an iSCSI target.
+// Target is an iSCSI target or an NVMe subsystem.
 type Target struct {
-	IQN           string   `json:"iqn"`
+	IQN           string   `json:"iqn" doc:"The IQN, or the NQN of an NVMe subsystem."`
+	Protocol      string   `json:"protocol,omitempty" doc:"iscsi or nvme. Servers up to 0.5 omit it."`
 	State         string   `json:"state" doc:"running, stopped, starting, stopping, service failed or unregistered."`
 	Failure       string   `json:"failure,omitempty"`
 	Host          string   `json:"host_name,omitempty" doc:"The host on which it is registered."`
@@ -29,7 +32,7 @@ type Portal struct {
 	Host    string `json:"host_name,omitempty" doc:"The host whose fixed address it is, if the target has paths through several hosts."`
 }
 
-// LUN is a disk of a target.
+// LUN is a disk of a target, or a namespace of a subsystem.
 type LUN struct {
 	Number    uint32    `json:"lun"`
 	Volume    string    `json:"volume"`
@@ -42,8 +45,8 @@ type LUN struct {
 }
 
 func newTarget(t views.Target) Target {
-	return Target{IQN: t.IQN, State: t.State, Failure: t.Failure, Host: t.HostName, Initiators: append([]string{}, t.Initiators...),
-		Account: t.Account, MutualAccount: t.Mutual, Comment: t.Comment,
+	return Target{IQN: t.IQN, Protocol: t.Protocol(), State: t.State, Failure: t.Failure, Host: t.HostName,
+		Initiators: append([]string{}, t.Initiators...), Account: t.Account, MutualAccount: t.Mutual, Comment: t.Comment,
 		Portals: views.Map(t.Portals, func(p views.Portal) Portal { return Portal{p.Address, p.Group, p.Host} }),
 		LUNs: views.Map(t.LUNs, func(l views.LUN) LUN {
 			return LUN{l.Number, l.Volume, l.Size, l.BlockSize, l.ReadOnly, l.Kept, l.Offline, l.Groups}
@@ -53,12 +56,19 @@ func newTarget(t views.Target) Target {
 func targetReply(t views.Target, err error) (*tagged[Target], error) {
 	settings := newTarget(t)
 	settings.State, settings.Failure, settings.Host = "", "", "" // they change without a request
+	settings.Protocol = ""                                       // servers up to 0.5 must compute the same ETag
 	return &tagged[Target]{contentTag(settings), newTarget(t)}, err
 }
 
 // TargetPath names a target in a URL.
 type TargetPath struct {
-	Target string `path:"target" doc:"An IQN, with or without the default prefix."`
+	Target string `path:"target" doc:"An IQN, with or without the default prefix, or the full NQN of an NVMe subsystem."`
+}
+
+// Resolve keeps the meaning of a short name that looks like an NQN. huma calls it before a handler.
+func (p *TargetPath) Resolve(ctx huma.Context) []error {
+	p.Target = ctx.Context().Value(callerKey{}).(*caller).admin.PreferISCSI(ctx.Context(), p.Target)
+	return nil
 }
 
 // TargetChange names the target that a request changes.
@@ -69,7 +79,8 @@ type TargetChange struct {
 
 // CreateTargetRequest describes a new target.
 type CreateTargetRequest struct {
-	Name          string   `json:"name" minLength:"1" doc:"An IQN, with or without the default prefix."`
+	Name          string   `json:"name" minLength:"1" doc:"An IQN, or an NQN if the protocol is nvme, with or without the default prefix."`
+	Protocol      string   `json:"protocol,omitempty" enum:"iscsi,nvme" doc:"The default is iscsi. nvme creates an NVMe/TCP subsystem."`
 	Portals       []string `json:"portals,omitempty" doc:"Each is IP[:PORT][,GROUP][@HOST]. The default is this host's address in each front network."`
 	Initiators    []string `json:"initiators,omitempty" doc:"The initiators that can log in, or none. The default is all."`
 	Account       string   `json:"account,omitempty" doc:"The CHAP account with which initiators authenticate."`
@@ -90,7 +101,7 @@ type UpdateTargetRequest struct {
 
 // AddLUNRequest makes an existing volume a LUN.
 type AddLUNRequest struct {
-	Number    uint32    `json:"lun" maximum:"65535"`
+	Number    uint32    `json:"lun" maximum:"65535" doc:"In an NVMe subsystem, the namespace ID, which starts at 1."`
 	Volume    string    `json:"volume" doc:"A name or UUID. The volume is kept when the LUN is removed."`
 	BlockSize uint32    `json:"block_size,omitempty" doc:"512, which is the default, or 4096."`
 	ReadOnly  bool      `json:"read_only,omitempty"`
@@ -140,7 +151,7 @@ func (c *caller) getTarget(ctx context.Context, in *struct{ TargetPath }) (*tagg
 
 func (c *caller) createTarget(ctx context.Context, in *body[CreateTargetRequest]) (*created[Target], error) {
 	b := in.Body
-	t, err := c.admin.CreateTarget(ctx, b.Name,
+	t, err := c.admin.CreateTargetAs(ctx, b.Protocol == "nvme", b.Name,
 		admin.CreateTargetOptions{Portals: b.Portals, Initiators: b.Initiators, Account: b.Account, Mutual: b.MutualAccount, Comment: b.Comment})
 	out, err := targetReply(t, err)
 	return out.at("targets", t.IQN), err

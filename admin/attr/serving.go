@@ -23,7 +23,7 @@ var Serving = []Attribute{onOff(Attribute{
 }, func(a *metapb.Attributes) *uint32 { return &a.MultiAttach }, func(v *View) **bool { return &v.MultiAttach }), onOff(Attribute{
 	Name: WriteCache, Usage: "acknowledge writes before they are durable: `on|off`",
 	Help:  "acknowledge writes before they are durable (default off for iSCSI)",
-	Label: "Write cache", Hint: "Safe only if all clients flush. The default is off for iSCSI, and on for other protocols.",
+	Label: "Write cache", Hint: "Safe only if all clients flush. The default is off for iSCSI and NVMe, and on for other protocols.",
 }, func(a *metapb.Attributes) *uint32 { return &a.WriteCache }, func(v *View) **bool { return &v.WriteCache }), iops.limit(Attribute{
 	Name: "max-iops", Usage: "maximum reads and writes per second, or none", Help: "maximum reads and writes per second",
 	Label: "IOPS limit", Hint: "The maximum number of reads and writes per second, or none.", Example: "1000",

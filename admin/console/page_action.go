@@ -60,12 +60,20 @@ func (p *page) action() *action.Action {
 	return a
 }
 
+// resolved returns the values of a form, in which an NQN as the target now means a subsystem.
+func (p *page) resolved(values url.Values) url.Values {
+	if values.Has("target") {
+		values.Set("target", p.Picture.preferISCSI(values.Get("target")))
+	}
+	return values
+}
+
 func (c *Console) form(p *page) {
 	a := p.action()
 	if a == nil {
 		return
 	}
-	c.showForm(p, http.StatusOK, a, p.Query, "")
+	c.showForm(p, http.StatusOK, a, p.resolved(p.Query), "")
 }
 
 // prepare adapts a form to the cluster. If that fails, the form can still be submitted.
@@ -127,7 +135,7 @@ func sectionOf(address string) string {
 func (c *Console) line(p *page) {
 	if a := p.action(); a != nil {
 		p.writer.Header().Set("Content-Type", "text/plain; charset=utf-8")
-		_, _ = io.WriteString(p.writer, a.Line(p.site(), p.Query)) // the browser may be gone
+		_, _ = io.WriteString(p.writer, a.Line(p.site(), p.resolved(p.Query))) // the browser may be gone
 	}
 }
 
@@ -137,7 +145,7 @@ func (c *Console) do(p *page) {
 		return
 	}
 	err := p.request.ParseForm()
-	values := p.request.PostForm
+	values := p.resolved(p.request.PostForm)
 	if err = cmp.Or(err, a.Check(values)); err != nil {
 		c.showForm(p, http.StatusUnprocessableEntity, a, values, english.Sentence(err.Error()))
 		return

@@ -200,8 +200,17 @@ func (p *picture) targetRows(targets []views.Target) []targetRow {
 	return views.Map(targets, func(t views.Target) targetRow { return targetRow{t, resources["iscsi:"+t.IQN]} })
 }
 
+// preferISCSI is admin.Client.PreferISCSI for pages, which must also work without the cluster.
+func (p *picture) preferISCSI(name string) string {
+	full := admin.ISCSIName(name)
+	if slices.ContainsFunc(p.Targets, func(t views.Target) bool { return t.IQN == full }) {
+		return full
+	}
+	return name
+}
+
 func (t targetRow) texts() []string {
-	texts := []string{t.IQN, t.State, t.Host, t.HostName, t.Comment}
+	texts := []string{t.IQN, t.ProtocolName(), t.State, t.Host, t.HostName, t.Comment}
 	for _, portal := range t.Portals {
 		texts = append(texts, portal.Address)
 	}
@@ -244,7 +253,7 @@ func (c *Console) target(p *page) {
 	if p.unknown("targets") {
 		return
 	}
-	name := p.Query.Get("name")
+	name := p.Picture.preferISCSI(p.Query.Get("name"))
 	i := slices.IndexFunc(p.Picture.Targets, func(t views.Target) bool { return t.IQN == name || t.IQN == iscsi.DefaultPrefix+strings.ToLower(name) })
 	if i < 0 {
 		p.missing("Target " + name + " does not exist.")

@@ -169,6 +169,9 @@ func newConnectData(p *page, v *view.Volume) connectData {
 	if data.Client.ISCSI && len(data.Ways) == 0 {
 		data.Ways = iscsi
 	}
+	if t, _ := p.Picture.TargetOf(v.Name); t != nil && t.IsSubsystem() {
+		data = connectData{Clients: []view.Client{view.NVMeClient}, Client: view.NVMeClient, Ways: iscsi}
+	}
 	if data.Ways = first(data.Ways, maxWays); len(data.Ways) > 0 {
 		asked, _ := strconv.Atoi(p.Query.Get("way"))
 		data.Chosen = min(max(asked, 0), len(data.Ways)-1)

@@ -6,6 +6,7 @@ import (
 	"strings"
 
 	"pstorage/internal/claim"
+	"pstorage/internal/nqn"
 	"pstorage/meta/metapb"
 )
 
@@ -20,7 +21,7 @@ const (
 type Claim struct {
 	Name     string `json:"name"`             // of the export or volume, or TARGET/LUN
 	Client   string `json:"client"`           // an address or an initiator name
-	Protocol string `json:"protocol"`         // nbd or iscsi
+	Protocol string `json:"protocol"`         // nbd, iscsi or nvme
 	Volume   string `json:"volume,omitempty"` // that has the name now
 	State    string `json:"state"`
 }
@@ -32,7 +33,9 @@ func NewClaims(all []*metapb.Claim) []Claim {
 	for _, c := range all {
 		name := claim.ParseName(c.GetName())
 		view := Claim{name.String(), claim.Initiator(c.GetClient()), "nbd", strings.TrimPrefix(c.GetPath(), "/"), ClaimCurrent}
-		if name.ISCSI {
+		if name.ISCSI && nqn.Is(view.Name) {
+			view.Protocol = "nvme"
+		} else if name.ISCSI {
 			view.Protocol = "iscsi"
 		}
 		switch {

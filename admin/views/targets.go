@@ -6,10 +6,11 @@ import (
 	"strings"
 	"time"
 
+	"pstorage/internal/nqn"
 	"pstorage/meta/targetpb"
 )
 
-// Target is a registered iSCSI target, as seen from a host.
+// Target is a registered iSCSI target or NVMe subsystem, as seen from a host.
 type Target struct {
 	IQN        string    `json:"iqn"`
 	Status     string    `json:"status"` // running, stopped, starting, stopping, service failed, remote or unregistered
@@ -30,6 +31,33 @@ type Target struct {
 	SharedAddress string `json:"shared_address,omitempty"`
 	// Revision changes with every change of the target.
 	Revision uint64 `json:"-"`
+}
+
+// IsSubsystem reports whether the target is served over NVMe, so that its name is an NQN.
+func (t Target) IsSubsystem() bool { return nqn.Is(t.IQN) }
+
+// Protocol returns "iscsi" or "nvme", which is also the command that manages the target.
+func (t Target) Protocol() string {
+	if t.IsSubsystem() {
+		return "nvme"
+	}
+	return "iscsi"
+}
+
+// ProtocolName returns "iSCSI" or "NVMe/TCP".
+func (t Target) ProtocolName() string {
+	if t.IsSubsystem() {
+		return "NVMe/TCP"
+	}
+	return "iSCSI"
+}
+
+// KindOfName returns "IQN" or "NQN".
+func (t Target) KindOfName() string {
+	if t.IsSubsystem() {
+		return "NQN"
+	}
+	return "IQN"
 }
 
 // Portal is an address of a target.

@@ -30,6 +30,7 @@ import (
 	"strings"
 
 	"pstorage/admin"
+	"pstorage/internal/nqn"
 	"pstorage/internal/shell"
 )
 
@@ -185,10 +186,16 @@ func (a *Action) Args(values url.Values) []string {
 
 // Commands returns the arguments of each command that the action stands for.
 func (a *Action) Commands(values url.Values) [][]string {
+	all := [][]string{a.Args(values)}
 	if a.commands != nil {
-		return a.commands(a, values)
+		all = a.commands(a, values)
 	}
-	return [][]string{a.Args(values)}
+	for _, args := range all {
+		if (nqn.Is(values.Get(target.Name)) || protocol.value(values) == overNVMe) && len(args) > 1 && args[0] == "iscsi" {
+			args[0], args[1] = "nvme", strings.Replace(args[1], "lun-", "ns-", 1)
+		}
+	}
+	return all
 }
 
 // Line returns what has to be typed in a shell to do the same.

@@ -15,7 +15,7 @@ var (
 	lunGroups = Field{Name: "groups", Label: "Host groups", Flag: "--group", Hint: "Space-separated, each NAME or NAME:ro. Leave empty for all initiators.",
 		Optional: true, List: true}
 	groupFields = []Field{
-		{Name: "initiators", Label: "Members", Flag: "-i", Hint: "Space-separated IQNs.", List: true},
+		{Name: "initiators", Label: "Members", Flag: "-i", Hint: "Space-separated IQNs or NQNs.", List: true},
 		{Name: "account", Label: "CHAP account", Flag: "-u", Hint: "Members must authenticate with this account.", Optional: true, Clears: true},
 	}
 )
@@ -44,7 +44,7 @@ var hostGroupActions = []*Action{
 		Words: words("iscsi lun-unblock"), Next: targetPage,
 		About: "An initiator that knows an earlier disk by this number cannot see the LUN. Remove that disk and all of its paths on the initiator first. " +
 			"Otherwise, it can write cached data of the old disk to this one.",
-		Fields: []Field{target, lunNumber, seenAt, {Name: "initiators", Label: "Initiators", Flag: "-i", Hint: "Space-separated IQNs.", List: true}}},
+		Fields: []Field{target, lunNumber, seenAt, {Name: "initiators", Label: "Initiators", Flag: "-i", Hint: "Space-separated IQNs or NQNs.", List: true}}},
 }
 
 // seenRevision returns the revision that the form was opened for; 0: any.

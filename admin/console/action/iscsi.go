@@ -16,7 +16,8 @@ const chapPage = "/targets"
 var (
 	chapUser      = Field{Name: "user", Kind: Given, Flag: "-u"}
 	chapPasswords = []Field{
-		{Name: "password", Label: "Password", Kind: Secret, Hint: "12 to 255 bytes. Windows initiators accept at most 16."},
+		{Name: "password", Label: "Password", Kind: Secret, Hint: "12 to 255 bytes. Windows initiators accept at most 16. " +
+			`For NVMe, enter a secret from "nvme gen-dhchap-key".`},
 		{Name: "again", Label: "Confirm password", Kind: Secret},
 	}
 )
@@ -40,7 +41,7 @@ var iscsiActions = []*Action{
 			{Name: "account", Label: "CHAP account", Flag: "-u", Hint: "Leave empty to disable CHAP.", Optional: true, Clears: true},
 			{Name: "mutual", Label: "Mutual CHAP account", Flag: "-m", Hint: "The target uses this account to authenticate to initiators.",
 				Optional: true, Clears: true},
-			{Name: "initiators", Label: "Allowed initiators", Flag: "-i", Hint: "Space-separated IQNs, or none. Leave empty to allow all initiators.",
+			{Name: "initiators", Label: "Allowed initiators", Flag: "-i", Hint: "Space-separated IQNs or NQNs, or none. Leave empty to allow all initiators.",
 				Optional: true, Clears: true, List: true},
 			{Name: "comment", Label: "Comment", Flag: "--comment", Optional: true, Clears: true}}},
 	{ID: "move-target", run: moveTarget, Title: "Move {target} to this console's host", Button: "Move",

@@ -87,6 +87,7 @@ func prepareServing(ctx context.Context, c *admin.Client, f *Form) error {
 	if err := cmp.Or(targetsErr, groupsErr, accountsErr, err); err != nil {
 		return err
 	}
+	targets = slices.DeleteFunc(targets, views.Target.IsSubsystem)
 	short := views.Map(targets, func(t views.Target) string { return strings.TrimPrefix(t.IQN, iscsi.DefaultPrefix) })
 	f.offer("target", short)
 	f.offer("group", views.Map(groups, func(g views.HostGroup) string { return g.Name }))
@@ -168,7 +169,7 @@ func (s *serving) findTarget(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	iqn, err := admin.IQN(strings.ToLower(cmp.Or(s.text("target"), s.text("name"))))
+	iqn, err := admin.IQN(admin.ISCSIName(strings.ToLower(cmp.Or(s.text("target"), s.text("name")))))
 	if err != nil {
 		return err
 	}
@@ -324,7 +325,7 @@ func (s *serving) createTarget(ctx context.Context) (err error) {
 	if s.target.Revision != 0 {
 		return nil
 	}
-	s.target, err = s.admin.CreateTarget(ctx, s.target.IQN,
+	s.target, err = s.admin.CreateTargetAs(ctx, false, s.target.IQN,
 		admin.CreateTargetOptions{Portals: strings.Fields(s.text("address")), Initiators: s.group.Initiators, Account: s.text("account")})
 	return s.did(err, "created target %s", s.target.IQN)
 }

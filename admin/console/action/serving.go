@@ -4,10 +4,16 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"net/url"
 	"strings"
 
 	"pstorage/admin"
 )
+
+const overNVMe = "NVMe/TCP"
+
+var protocol = Field{Name: "protocol", Label: "Protocol", Kind: Choice, Choices: []string{"", overNVMe}, None: "iSCSI", Optional: true, Unlisted: true,
+	Hint: "NVMe/TCP is a preview. It creates a subsystem, whose namespaces are shown as LUNs."}
 
 var servingActions = []*Action{
 	{ID: "nbd-export", run: exportNBD, Title: "Export {volume} over NBD", Button: "Export",
@@ -35,17 +41,18 @@ var servingActions = []*Action{
 		Words: words("claims clear"), Next: "/targets",
 		About:  "Stop the client's old guest first, or remove its old device. Otherwise, it can corrupt the new data.",
 		Fields: []Field{{Name: "name", Label: "Volume, export or TARGET/LUN"}, {Name: "client", Label: "Address or initiator name", Example: "10.0.0.7"}}},
-	{ID: "create-target", run: createTarget, Title: "Create an iSCSI target", Button: "Create",
+	{ID: "create-target", run: createTarget, Title: "Create a target", Button: "Create",
 		Words: words("iscsi create"), Next: "/target?name={name}",
 		About: "The target is registered on this console's host and served by its targetd. To use another host, run the command there.",
-		Fields: []Field{{Name: "name", Label: "Name", Flag: "-n", Example: "vmware"},
+		Fields: []Field{{Name: "name", Label: "Name", Flag: "-n", Example: "vmware"}, protocol,
 			{Name: "address", Label: "Address", Flag: "-a", Example: "192.0.2.11",
 				Hint: "IP or IP:PORT, which other targets can share. Defaults to the host's address in each front network.", Optional: true},
 			{Name: "second", Label: "More addresses (multipath)", Flag: "-a",
 				Hint: "Space-separated. For paths through several hosts, enter every address as IP@HOST.", List: true, Optional: true, More: true},
 			{Name: "account", Label: "CHAP account", Flag: "-u",
 				Hint: "Create the account on the Targets page first. Leave empty to disable CHAP.", Optional: true, More: true},
-			{Name: "initiator", Label: "Allowed initiator", Flag: "-i", Hint: "The initiator's IQN. Leave empty to allow all initiators.", Optional: true, More: true}}},
+			{Name: "initiator", Label: "Allowed initiator", Flag: "-i",
+				Hint: "Its IQN or NQN. Leave empty to allow all initiators.", Optional: true, More: true}}},
 	{ID: "add-lun", run: addLUN, Title: "Add a LUN to {target}", Button: "Add LUN",
 		Words: words("iscsi lun-add"), Next: targetPage,
 		About:  "A new volume is created for the LUN. You can add a LUN while the target is running.",
@@ -101,10 +108,17 @@ func unblockNBD(ctx context.Context, t *task) error {
 }
 
 func createTarget(ctx context.Context, t *task) error {
+	chosen := t.text(protocol.Name)
+	if chosen != "" && chosen != overNVMe {
+		return admin.Errorf(admin.Invalid, "invalid protocol %q: use %s, or leave it empty for iSCSI", chosen, overNVMe)
+	}
 	portals := strings.Fields(t.text("address") + " " + t.text("second"))
 	options := admin.CreateTargetOptions{Portals: portals, Account: t.text("account"), Initiators: []string{t.text("initiator")}}
-	created, err := t.admin.CreateTarget(ctx, t.text("name"), options)
-	return t.result(err, "IQN: %s", created.IQN)
+	created, err := t.admin.CreateTargetAs(ctx, chosen == overNVMe, t.text("name"), options)
+	if created.IsSubsystem() { // a short name would lead to an iSCSI target
+		t.dialog.change(func(s *State) { s.Next = "/target?name=" + url.QueryEscape(created.IQN) })
+	}
+	return t.result(err, "%s: %s", created.KindOfName(), created.IQN)
 }
 
 // lunAndSize parses the fields "lun" and "size".

@@ -28,7 +28,7 @@ type FrontEnd struct {
 // Way is where a volume is served, by one protocol.
 type Way struct {
 	Host      string   // that serves it; empty: the address moves between hosts
-	NBD       *url.URL // nil: it is iSCSI
+	NBD       *url.URL // nil: it is iSCSI or NVMe
 	Addresses []string // HOST:PORT, one for each path; active ones first
 	Spanning  bool     // only the paths through one host are active, so clients need multipath software
 	Name      string   // of the export or the target
