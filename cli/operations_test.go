@@ -219,11 +219,11 @@ func allOperations() map[string]operation {
 }
 
 // commandsBelow returns the visible commands that do something. Those of ploop all work on local
-// files and devices.
+// files and devices, and those of nvme are the operations of iscsi.
 func commandsBelow(cmd *cobra.Command) (names []string) {
 	for _, sub := range cmd.Commands() {
 		switch {
-		case !sub.IsAvailableCommand() || sub.Name() == "ploop":
+		case !sub.IsAvailableCommand() || sub.Name() == "ploop" || sub.Name() == "nvme":
 		case sub.HasSubCommands():
 			names = append(names, commandsBelow(sub)...)
 		default:

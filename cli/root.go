@@ -60,9 +60,9 @@ func Root(env *cmdutil.Env) *cobra.Command {
 	var showVersion bool
 	root := &cobra.Command{
 		Use:   cmdutil.ProgramName,
-		Short: "Manage replicated block storage served over NBD and iSCSI",
+		Short: "Manage replicated block storage served over NBD, iSCSI and NVMe/TCP",
 		Long: `pstorage stores thin-provisioned volumes as replicated chunks in a cluster, and serves them over NBD,
-over iSCSI and as files.
+iSCSI and NVMe/TCP, and as files.
 
 To try it, run "pstorage up", which starts a complete cluster in one process. For an introduction,
 run "pstorage help overview".`,
@@ -101,7 +101,7 @@ var everyday = []manual.Selection{
 	{Title: "Monitoring", Commands: []string{"stat", "top", "get-event", "console"}},
 	{Title: "Volumes", Commands: []string{"create", "ls", "resize", "rename", "set-attr", "rm", "trash", "convert"}},
 	{Title: "Snapshots and backups", Commands: []string{"snapshot", "clone", "backup", "mirror"}},
-	{Title: "Client access", Commands: []string{"iscsi", "nbd", "vhost", "mount"}},
+	{Title: "Client access", Commands: []string{"iscsi", "nvme", "nbd", "vhost", "mount"}},
 }
 
 type constructor = func(*cmdutil.Env) *cobra.Command
@@ -121,7 +121,7 @@ var groups = []struct {
 		transfer.ExportCommand, transfer.ImportCommand, transfer.CheckExportCommand, transfer.ConvertCommand, mirror.Command,
 	}},
 	{"Client access", []constructor{
-		nbd.Command, iscsi.Command, vhost.Command, mount.Command, ploop.Command, ha.Command,
+		nbd.Command, iscsi.Command, iscsi.NVMeCommand, vhost.Command, mount.Command, ploop.Command, ha.Command,
 		volume.AttachCommand, volume.DetachCommand, volume.AttachmentsCommand, volume.ClaimsCommand,
 	}},
 	{"Monitoring and configuration", []constructor{

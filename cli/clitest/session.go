@@ -23,6 +23,7 @@ import (
 	"pstorage/cli"
 	"pstorage/cli/cmdutil"
 	"pstorage/meta/client"
+	"pstorage/meta/fsm"
 	"pstorage/meta/metapb"
 	"pstorage/meta/networks"
 )
@@ -333,4 +334,9 @@ func (*FakeMeta) Space(context.Context, *metapb.SpaceRequest, ...grpc.CallOption
 // ListClaims implements metapb.MetaClient. No client has a claim.
 func (f *FakeMeta) ListClaims(context.Context, *metapb.ListClaimsRequest, ...grpc.CallOption) (*metapb.Claims, error) {
 	return &metapb.Claims{}, nil
+}
+
+// Members reports the newest metadata level.
+func (m *FakeMeta) Members(context.Context, *metapb.MembersRequest, ...grpc.CallOption) (*metapb.MembersReply, error) {
+	return &metapb.MembersReply{Level: fsm.Level}, nil
 }

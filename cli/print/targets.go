@@ -36,6 +36,9 @@ func portalsText(t views.Target) string {
 // state there.
 func TargetTable(w io.Writer, targets []views.Target) error {
 	header := []string{"IQN ", "STATUS", "LUNs", "HOST", "PORTAL(s)"}
+	if len(targets) > 0 {
+		header[0] = targets[0].KindOfName() + " "
+	}
 	if slices.ContainsFunc(targets, isRemote) {
 		header = append(header, "STATUS THERE")
 	}

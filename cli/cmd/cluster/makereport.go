@@ -27,7 +27,7 @@ import (
 // reported are the commands whose output is in a report.
 var reported = []string{
 	"stat", "stat --json", "get-event", "get-event --json", "history --step 5m", "list-services -M", "get-config",
-	"get-attr /", "ls -R", "list-nodes", "iscsi list", "iscsi account-list", "nbd exports", "shaman stat",
+	"get-attr /", "ls -R", "list-nodes", "iscsi list", "nvme list", "iscsi account-list", "nbd exports", "shaman stat",
 }
 
 // maxLogEnd is how much of each log file of this machine is in a report.

@@ -9,6 +9,7 @@ import (
 	"pstorage/admin"
 	"pstorage/admin/views"
 	"pstorage/cli/cmdutil"
+	"pstorage/internal/dhchap"
 )
 
 // userFlag adds the flag -u of commands about one CHAP account.
@@ -41,19 +42,22 @@ func accountCommand(env *cmdutil.Env, name string, create bool, short, long stri
 			"reads one line from standard input.",
 		Example: fmt.Sprintf("  pstorage-iscsi -c pcs1 %s -u user1\n  head -c 12 /dev/urandom | base64 | pstorage-iscsi -c pcs1 %[1]s -u user1", name),
 		Args:    cmdutil.Exactly(),
-		RunE:    func(cmd *cobra.Command, _ []string) error { return runAccount(cmd.Context(), env, user, create) },
+		RunE:    func(cmd *cobra.Command, _ []string) error { return runAccount(cmd.Context(), env, cmd, user, create) },
 	}
 	userFlag(env, cmd, &user)
 	return cmd
 }
 
-func runAccount(ctx context.Context, env *cmdutil.Env, user string, create bool) error {
+func runAccount(ctx context.Context, env *cmdutil.Env, cmd *cobra.Command, user string, create bool) error {
 	if err := env.Admin().CheckCHAPAccount(ctx, user, create); err != nil {
 		return err
 	}
 	secret, err := env.NewSecret(admin.MaxCHAPSecret)
 	if err != nil {
 		return err
+	}
+	if _, err := dhchap.Parse([]byte(secret)); err != nil && isNVMe(cmd) {
+		return cmdutil.Usagef("%v", err)
 	}
 	account, err := env.Admin().PutCHAPAccount(ctx, user, []byte(secret), create)
 	return env.ShowJSON(account, err)

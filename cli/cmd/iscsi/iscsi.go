@@ -1,7 +1,10 @@
-// Package iscsi has the commands for iSCSI targets, their LUNs and CHAP accounts: pstorage iscsi.
+// Package iscsi has the commands for targets, their LUNs and their accounts: pstorage iscsi, and
+// pstorage nvme.
 package iscsi
 
 import (
+	"context"
+
 	"github.com/spf13/cobra"
 
 	"pstorage/admin"
@@ -26,11 +29,16 @@ host-id". The -t flag accepts a full IQN or the name after "iqn.2014-04.com.psto
   pstorage-iscsi -c pcs1 lun-add -t iqn.2014-04.com.pstorage:test1 -l 1 -s 100G
   pstorage-iscsi -c pcs1 start -t iqn.2014-04.com.pstorage:test1
   pstorage-iscsi -c pcs1 list`,
-		PersistentPreRun: func(*cobra.Command, []string) { env.WarnLast = true },
+		PersistentPreRun: func(cmd *cobra.Command, _ []string) { env.WarnLast = true; preferISCSI(env, cmd) },
 		Args:             env.UnknownCommand,
 		RunE:             func(cmd *cobra.Command, _ []string) error { return cmd.Help() },
 	}
-	cmd.AddCommand(
+	cmd.AddCommand(subcommands(env)...)
+	return cmd
+}
+
+func subcommands(env *cmdutil.Env) []*cobra.Command {
+	return []*cobra.Command{
 		targetCreateCommand(env), targetSetCommand(env), targetDeleteCommand(env), targetListCommand(env), targetSessionsCommand(env),
 		lunAddCommand(env), lunDelCommand(env), lunGrowCommand(env), lunSetCommand(env), lunUnblockCommand(env),
 		groupCreateCommand(env), groupSetCommand(env), groupListCommand(env), groupDeleteCommand(env),
@@ -39,13 +47,12 @@ host-id". The -t flag accepts a full IQN or the name after "iqn.2014-04.com.psto
 		lunSnapshotScheduleCommand(env),
 		targetStartCommand(env), targetStopCommand(env), targetMoveCommand(env), targetRegisterCommand(env), targetUnregisterCommand(env),
 		accountCreateCommand(env), accountSetCommand(env), accountListCommand(env), accountDeleteCommand(env),
-	)
-	return cmd
+	}
 }
 
 // targetFlag adds the flag -t of commands about one target.
 func targetFlag(env *cmdutil.Env, cmd *cobra.Command, name *string) {
 	cmd.Flags().StringVarP(name, "target", "t", "", "`IQN` or short name of the target")
-	_ = cmd.RegisterFlagCompletionFunc("target",
-		cmdutil.CompleteFrom(env, (*admin.Client).Targets, func(t views.Target) string { return t.IQN }))
+	list := func(c *admin.Client, ctx context.Context) ([]views.Target, error) { return listTargets(ctx, c, cmd) }
+	_ = cmd.RegisterFlagCompletionFunc("target", cmdutil.CompleteFrom(env, list, func(t views.Target) string { return t.IQN }))
 }

@@ -66,7 +66,7 @@ func targetCreateCommand(env *cmdutil.Env) *cobra.Command {
 
 func (o *targetOptions) create(ctx context.Context, env *cmdutil.Env, _ []string) error {
 	t, err := env.Admin().CreateTarget(ctx, o.name, o.CreateTargetOptions)
-	return env.ShowJSON(t, env.Done(err, "IQN: %s", t.IQN))
+	return env.ShowJSON(t, env.Done(err, "%s: %s", t.KindOfName(), t.IQN))
 }
 
 func targetSetCommand(env *cmdutil.Env) *cobra.Command {
@@ -167,18 +167,19 @@ means that the target is registered on another host, and STATUS THERE shows its 
 A LUN is Online when initiators can use it.`,
 		Example: "  pstorage-iscsi -c pcs1 list\n  pstorage-iscsi -c pcs1 list -t iqn.2014-04.com.pstorage:test1",
 		Args:    cmdutil.Exactly(),
-		RunE:    func(cmd *cobra.Command, _ []string) error { return runList(cmd.Context(), env, target) },
+		RunE:    func(cmd *cobra.Command, _ []string) error { return runList(cmd.Context(), env, cmd, target) },
 	}
 	targetFlag(env, cmd, &target)
 	return cmd
 }
 
-func runList(ctx context.Context, env *cmdutil.Env, target string) error {
+func runList(ctx context.Context, env *cmdutil.Env, cmd *cobra.Command, target string) error {
 	if target != "" {
 		t, err := env.Admin().Target(ctx, target)
+		warnOfSessions(env, t.Sessions)
 		return cmdutil.Show(env, t, err, print.TargetText)
 	}
-	all, err := env.Admin().Targets(ctx)
+	all, err := listTargets(ctx, env.Admin(), cmd)
 	return cmdutil.Show(env, all, err, print.TargetTable)
 }
 
@@ -198,10 +199,15 @@ its CHAP account and the portal that it uses.`,
 
 func runSessions(ctx context.Context, env *cmdutil.Env, target string) error {
 	sessions, err := env.Admin().TargetSessions(ctx, target)
+	warnOfSessions(env, sessions)
+	return cmdutil.Show(env, sessions, err, print.SessionTable)
+}
+
+// warnOfSessions names the initiators that cannot use a LUN.
+func warnOfSessions(env *cmdutil.Env, sessions []views.Session) {
 	for _, s := range sessions {
 		if s = print.OneLine(s); s.Problem != "" && !env.JSON {
 			env.Warn([]string{s.Initiator + " at " + s.Portal + ": " + s.Problem})
 		}
 	}
-	return cmdutil.Show(env, sessions, err, print.SessionTable)
 }
