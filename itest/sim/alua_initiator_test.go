@@ -13,6 +13,7 @@ import (
 
 	"pstorage/blockstore/block"
 	"pstorage/internal/chanmutex"
+	"pstorage/internal/nqn"
 	"pstorage/internal/retry"
 	"pstorage/itest/harness/iscsi"
 	"pstorage/target/scsi"
@@ -55,7 +56,8 @@ type sender func(cdb, out []byte) ([]byte, error)
 // initiator is a machine with multipath software, and a path through each target host.
 type initiator struct {
 	*clientHost
-	paths []*iscsiPath
+	target string
+	paths  []*iscsiPath
 }
 
 func (in *initiator) iqn() string { return "iqn.2000-01.test:" + in.name }
@@ -92,7 +94,13 @@ type iscsiPath struct {
 	active atomic.Bool // as the host has last reported
 
 	mu      chanmutex.Mutex
-	session *iscsi.Session // nil: the path has failed
+	session pathSession // nil: the path has failed
+}
+
+// pathSession is an iscsi.Session, or an NVMe controller that acts as one.
+type pathSession interface {
+	Do(lun int, cdb, out []byte, room int) ([]byte, error)
+	Close() error
 }
 
 // send is a sender that makes one attempt.
@@ -129,6 +137,9 @@ func (p *iscsiPath) check(ctx context.Context) {
 func (p *iscsiPath) login(ctx context.Context, resume bool) error {
 	ctx, cancel := context.WithTimeout(ctx, pingInterval+pingTimeout)
 	defer cancel()
+	if nqn.Is(p.from.target) {
+		return p.connectNVMe(ctx)
+	}
 	c := &pingingConn{}
 	session, err := iscsi.Login(ctx, p.to.name+":3260", iscsi.Options{Initiator: p.from.iqn(), Target: sanTarget, ISID: byte(p.to.number), Resume: resume,
 		Dial: func(ctx context.Context, _, address string) (_ net.Conn, err error) {

@@ -36,6 +36,7 @@ type san struct {
 	ctx   context.Context // ends with the script
 	tasks sync.WaitGroup
 	admin *client.Client
+	name  string // of the target
 	lun   *volume
 
 	hosts         []*targetHost
@@ -46,13 +47,23 @@ type san struct {
 
 // withSAN returns a script that begins when all paths work and the LUN is reserved.
 func withSAN(script func(*san)) func(*stage) {
+	return withPaths(sanTarget, func(x *san) {
+		x.register(x.holder, holderKey)
+		cdb, list := iscsi.Reserve(iscsi.ReserveDisk, registrantsOnly, holderKey, 0, true)
+		x.succeeds(persist(cdb, list, x.holder.paths[1].send))
+		script(x)
+	})
+}
+
+// withPaths is withSAN for a target of either protocol, without a reservation.
+func withPaths(name string, script func(*san)) func(*stage) {
 	return func(s *stage) {
 		time.Sleep(voting)
 		admin, err := s.metaClient("admin")
 		s.need(err)
 		defer admin.Close()
 		ctx, cancel := context.WithCancel(context.Background())
-		x := &san{stage: s, ctx: ctx, admin: admin, lun: s.volumes[0], rivalKey: holderKey}
+		x := &san{stage: s, ctx: ctx, admin: admin, name: name, lun: s.volumes[0], rivalKey: holderKey}
 		for i := range haNodes {
 			h := s.newTargetHost(i + 1)
 			x.hosts = append(x.hosts, h)
@@ -65,13 +76,10 @@ func withSAN(script func(*san)) func(*stage) {
 		time.Sleep(time.Second)
 		x.createTarget()
 		x.holder, x.rival = x.connect(), x.connect()
-		x.register(x.holder, holderKey)
-		cdb, list := iscsi.Reserve(iscsi.ReserveDisk, registrantsOnly, holderKey, 0, true)
-		x.succeeds(persist(cdb, list, x.holder.paths[1].send))
 		script(x)
-		x.succeeds(admin.StopTarget(ctx, &targetpb.StopTargetRequest{Name: sanTarget, Force: true}))
+		x.succeeds(admin.StopTarget(ctx, &targetpb.StopTargetRequest{Name: x.name, Force: true}))
 		s.until("the target is deleted", func() bool {
-			_, err := admin.DeleteTarget(ctx, &targetpb.DeleteTargetRequest{Name: sanTarget, Force: true})
+			_, err := admin.DeleteTarget(ctx, &targetpb.DeleteTargetRequest{Name: x.name, Force: true})
 			return err == nil
 		})
 	}
@@ -80,20 +88,20 @@ func withSAN(script func(*san)) func(*stage) {
 func (x *san) succeeds(_ any, err error) { x.need(err) }
 
 func (x *san) createTarget() {
-	create := &targetpb.CreateTargetRequest{Name: sanTarget}
+	create := &targetpb.CreateTargetRequest{Name: x.name}
 	for _, h := range x.hosts {
 		x.succeeds(hapb.NewHAClient(x.admin).Join(x.ctx, &hapb.JoinRequest{HostId: h.name, Name: h.name}))
 		create.Portals = append(create.Portals, &targetpb.Portal{Address: h.name, Host: h.name})
 	}
 	x.succeeds(x.admin.SetConfig(x.ctx, &metapb.SetConfigRequest{Set: map[string]string{"ha.max_moves": "1000"}}))
 	x.succeeds(x.admin.CreateTarget(x.ctx, create))
-	x.succeeds(x.admin.AddLun(x.ctx, &targetpb.AddLunRequest{Name: sanTarget, Number: sanLUN, Volume: x.lun.path}))
-	x.succeeds(x.admin.StartTarget(x.ctx, &targetpb.StartTargetRequest{Name: sanTarget}))
+	x.succeeds(x.admin.AddLun(x.ctx, &targetpb.AddLunRequest{Name: x.name, Number: sanLUN, Volume: x.lun.path}))
+	x.succeeds(x.admin.StartTarget(x.ctx, &targetpb.StartTargetRequest{Name: x.name}))
 }
 
 // connect starts an initiator.
 func (x *san) connect() *initiator {
-	in := &initiator{clientHost: x.newClientHost(len(x.clients) + 1)}
+	in := &initiator{clientHost: x.newClientHost(len(x.clients) + 1), target: x.name}
 	x.clients, x.initiators = append(x.clients, in.clientHost), append(x.initiators, in)
 	for _, h := range x.hosts {
 		p := &iscsiPath{from: in, to: h}
@@ -135,7 +143,7 @@ func (x *san) standby() int { return (x.owner() + 1 + x.rand.IntN(haNodes-1)) % 
 func (x *san) moveTo(host string) error {
 	ctx, cancel := context.WithTimeout(x.ctx, stepTimeout)
 	defer cancel()
-	_, err := hapb.NewHAClient(x.admin).Move(ctx, &hapb.MoveRequest{Name: "iscsi:" + sanTarget, Node: host})
+	_, err := hapb.NewHAClient(x.admin).Move(ctx, &hapb.MoveRequest{Name: "iscsi:" + x.name, Node: host})
 	return err
 }
 
@@ -201,7 +209,7 @@ func (x *san) checkReservation() {
 func (x *san) awaitStatus(condition string, down ...*targetHost) {
 	x.need(x.await(statusDelay, "the status is true", func() string {
 		owner := x.hosts[x.owner()]
-		list, listErr := x.admin.ListTargets(x.ctx, &targetpb.ListTargetsRequest{Name: sanTarget})
+		list, listErr := x.admin.ListTargets(x.ctx, &targetpb.ListTargetsRequest{Name: x.name})
 		status, err := x.admin.Status(x.ctx, &metapb.StatusRequest{})
 		if err := errors.Join(listErr, err); err != nil {
 			return err.Error()

@@ -291,7 +291,7 @@ func (x *san) delayWrite() {
 	u := x.holder.newUser(x.lun, x.holder.send)
 	late := x.holder.newUser(x.lun, func(cdb, out []byte) ([]byte, error) {
 		for range 4 { // the first ones get unit attentions
-			x.succeeds(p.session.Command(sanLUN, cdb, out, 0))
+			x.succeeds(p.session.(*iscsi.Session).Command(sanLUN, cdb, out, 0))
 		}
 		return nil, errNoPath
 	})

@@ -139,6 +139,9 @@ var covered = map[rules.Set]string{
 		"rebuild that begins later it learns before anything is pulled (R7bump)",
 	rules.PackAlone:  "a replica adopts only the pack of its latest seal (PackSeal), and refuses a late seal if its pack has higher layers (PackLayers)",
 	rules.PackGone:   "a server records which layers are gone before it adopts or shares a pack, and refuses to read those without asking the pack",
+	rules.NVMeOrder:  "the client of a volume keeps overlapping requests in their order (R3)",
+	rules.NVMeClosed: "a simulated server reads each command as it arrives, and the end of a connection right after it",
+	rules.NVMeExpire: "in virtual time, the keep-alive timer ends a controller before it reads another command",
 	rules.FillLayers: "an order to unpack has all layers of the pack that it names, and a replica with another pack refuses it or stops (FillPack)",
 }
 
