@@ -22,8 +22,9 @@ func (s *soak) audit(ctx context.Context) error {
 	remove := s.eachGuest(func(g *guest, ctx context.Context) error {
 		return s.site.admin().command("rm", g.volume, "--force")(ctx)
 	})
-	return sequence(ctx, s.mirrors.finish, expireAll, s.site.admin().command("scrub", "--wait"), s.settle, s.eachGuest((*guest).retire), s.lun.retire,
-		s.packs.finish, s.site.compareReplicas, remove, s.site.admin().command("rm", coldVolume, lunVolume, "--force"),
+	return sequence(ctx, s.mirrors.finish, expireAll, s.site.admin().command("scrub", "--wait"), s.settle, s.eachGuest((*guest).retire),
+		s.eachLUN((*hypervisor).retire), s.site.deleteSubsystem,
+		s.packs.finish, s.site.compareReplicas, remove, s.site.admin().command("rm", coldVolume, lunVolume, namespaceVolume, "--force"),
 		s.site.awaitEmpty, s.site.onAll((*host).shutDown), s.site.checkLogs)
 }
 

@@ -10,8 +10,8 @@
 //
 // "make soak" runs four hosts with three disks each, with authentication and default settings. Its
 // guests run PostgreSQL on ext4, SQLite on XFS, and a qcow2 image on ext4. The disks are in memory.
-// An iSCSI initiator that never flushes, like ESXi, must find every acknowledged write after each
-// failover.
+// An iSCSI initiator and an NVMe host that never flush, like ESXi, must find every acknowledged
+// write after each failover. The subsystem has a path through each host, and high availability.
 //
 //   - Operations on a volume: rotate (snapshots), rollback, clone, trim, migrate, backup,
 //     backup-directory, trash, mirror (to a second cluster, for the rest of the run).

@@ -48,7 +48,7 @@ func (s *site) checkStatus(contradiction func(views.Status) error) action {
 // checkHealth checks the health invariant: while the cluster says that it is healthy, each chunk
 // has all its replicas on the disks of different running hosts, and every block can be read.
 func (s *soak) checkHealth(ctx context.Context) error {
-	volumes := []string{coldVolume, lunVolume}
+	volumes := []string{coldVolume, lunVolume, namespaceVolume}
 	for _, g := range s.guests {
 		volumes = append(volumes, g.volume)
 	}

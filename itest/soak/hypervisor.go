@@ -13,11 +13,9 @@ import (
 	"time"
 
 	"pstorage/internal/retry"
-	"pstorage/itest/harness/iscsi"
 )
 
 const (
-	lunVolume     = "datastore"
 	sectorBytes   = 512
 	lunSectors    = 8 << 20 / sectorBytes
 	lunQueueDepth = 8
@@ -28,10 +26,26 @@ const (
 
 var errLostWrite = errors.New("the LUN has lost an acknowledged write")
 
-// hypervisor is an iSCSI initiator that behaves like ESXi: it never flushes, and takes every
-// acknowledged write for durable. After an error, it moves to the next host and verifies the LUN.
+// session is a hypervisor's connection to its LUN through one host.
+type session interface {
+	read(first, count int) ([]byte, error)
+	// write has all writes in flight at once, and marks those that are acknowledged.
+	write(batch []sectorWrite) error
+	Close() error
+}
+
+type sectorWrite struct {
+	first        int
+	data         []byte
+	acknowledged bool
+}
+
+// hypervisor is an initiator that behaves like ESXi: it never flushes, and takes every acknowledged
+// write for durable. After an error, it moves to the next host and verifies the LUN.
 type hypervisor struct {
 	site    *site
+	volume  string
+	connect func(context.Context, *host) (session, error)
 	rnd     *rand.Rand
 	allowed [lunSectors][]uint64 // the last acknowledged write of each sector, and the later attempts
 	issued  uint64
@@ -42,10 +56,11 @@ type hypervisor struct {
 	ended        chan struct{}
 }
 
-func (v *hypervisor) install(ctx context.Context) error {
-	if err := v.site.admin().command("create", lunVolume, "-s", fmt.Sprint(lunSectors*sectorBytes), "--chunk-size", "2M")(ctx); err != nil {
-		return err
-	}
+func (v *hypervisor) create(ctx context.Context) error {
+	return v.site.admin().command("create", v.volume, "-s", fmt.Sprint(lunSectors*sectorBytes), "--chunk-size", "2M")(ctx)
+}
+
+func (v *hypervisor) start(ctx context.Context) error {
 	for i := range v.allowed {
 		v.allowed[i] = []uint64{0}
 	}
@@ -67,13 +82,9 @@ func (v *hypervisor) install(ctx context.Context) error {
 // use writes through one host until that fails or the context ends. It verifies the LUN before and
 // after.
 func (v *hypervisor) use(ctx context.Context, h *host) error {
-	var s *iscsi.Session
 	login, cancel := context.WithTimeout(context.WithoutCancel(ctx), lunTimeout)
 	defer cancel()
-	err := h.net.Do(func() (err error) {
-		s, err = iscsi.Login(login, "127.0.0.1:3260", iscsi.Options{Initiator: "iqn.2014-04.com.pstorage:soak", Target: "iqn.2014-04.com.pstorage:" + lunVolume})
-		return err
-	})
+	s, err := v.connect(login, h)
 	if err != nil {
 		return err
 	}
@@ -92,49 +103,33 @@ func sectorsOf(write uint64, count int) []byte {
 }
 
 // writeBatch has one write in flight in each part of the LUN: a sector, a block or 32 KiB.
-func (v *hypervisor) writeBatch(s *iscsi.Session) error {
+func (v *hypervisor) writeBatch(s session) error {
 	const part = lunSectors / lunQueueDepth
-	if err := s.SetDeadline(time.Now().Add(lunTimeout)); err != nil {
-		return err
-	}
-	inFlight := map[uint32][][]uint64{} // by tag
-	for i := range lunQueueDepth {
+	batch := make([]sectorWrite, lunQueueDepth)
+	for i := range batch {
 		count := pick(v.rnd, []int{1, 8, 8, 64})
-		first := i*part + v.rnd.IntN(part/count)*count
 		v.issued++
-		sectors := v.allowed[first:][:count]
-		for n := range sectors {
-			sectors[n] = append(sectors[n], v.issued)
+		batch[i] = sectorWrite{first: i*part + v.rnd.IntN(part/count)*count, data: sectorsOf(v.issued, count)}
+		for n := batch[i].first; n < batch[i].first+count; n++ {
+			v.allowed[n] = append(v.allowed[n], v.issued)
 		}
-		tag, err := s.Command(1, iscsi.Write16(uint64(first), uint32(count)), sectorsOf(v.issued, count), 0)
-		if err != nil {
-			return err
-		}
-		inFlight[tag] = sectors
 	}
-	for len(inFlight) > 0 {
-		reply, err := s.Receive()
-		if err != nil {
-			return err
-		}
-		if sectors := inFlight[reply.Tag()]; sectors != nil && reply.Status() == 0 { // a failed write stays an attempt
+	err := s.write(batch)
+	for _, w := range batch {
+		if sectors := v.allowed[w.first:][:len(w.data)/sectorBytes]; w.acknowledged { // a failed write stays an attempt
 			for n, writes := range sectors {
 				sectors[n] = writes[len(writes)-1:]
 			}
 			v.acknowledged.Add(1)
 		}
-		delete(inFlight, reply.Tag())
 	}
-	return nil
+	return err
 }
 
-func (v *hypervisor) verify(s *iscsi.Session) error {
+func (v *hypervisor) verify(s session) error {
 	const count = 512
 	for first := 0; first < lunSectors; first += count {
-		if err := s.SetDeadline(time.Now().Add(lunTimeout)); err != nil {
-			return err
-		}
-		data, err := s.DoWhenReady(1, iscsi.Read16(uint64(first), count), nil, count*sectorBytes)
+		data, err := s.read(first, count)
 		if err != nil {
 			return err
 		}
@@ -153,7 +148,7 @@ func (v *hypervisor) awaitProgress(ctx context.Context) error {
 	goal := v.acknowledged.Load() + 2*lunQueueDepth
 	return await(ctx, 2*maxPause, func() error {
 		if v.acknowledged.Load() < goal {
-			return fmt.Errorf("%s is stuck; its last error: %w", lunVolume, *v.lastError.Load())
+			return fmt.Errorf("%s is stuck; its last error: %w", v.volume, *v.lastError.Load())
 		}
 		return nil
 	})
@@ -163,6 +158,6 @@ func (v *hypervisor) awaitProgress(ctx context.Context) error {
 func (v *hypervisor) retire(context.Context) error {
 	v.cancel()
 	<-v.ended
-	log.Printf("%s: %d writes acknowledged without a flush", lunVolume, v.acknowledged.Load())
+	log.Printf("%s: %d writes acknowledged without a flush", v.volume, v.acknowledged.Load())
 	return *v.lastError.Load()
 }

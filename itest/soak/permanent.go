@@ -78,7 +78,7 @@ func (s *soak) strandLeader(ctx context.Context, meanwhile action) error {
 
 // faultConditions name a machine that is down or unreachable, or stay until they are acknowledged.
 var faultConditions = []string{"host-down", "chunk-server-offline", "chunk-server-unanswering", "chunk-server-unreachable", "client-unreachable",
-	"metadata-server-down", "writes-lost", "torn-blocks-kept"}
+	"metadata-server-down", "target-standby-down", "ha-node-silent", "ha-node-isolated", "writes-lost", "torn-blocks-kept"}
 
 // awaitOnlyFaults waits until the cluster has repaired all that it can without the failed machine.
 func (s *site) awaitOnlyFaults(ctx context.Context) error {

@@ -22,7 +22,7 @@ type soak struct {
 	rnd     *rand.Rand
 	site    *site
 	guests  []*guest
-	lun     *hypervisor
+	luns    []*hypervisor
 	done    map[string]int // completed steps by name
 	packs   *conversions
 	mirrors *mirrors
@@ -50,8 +50,12 @@ func (s *soak) install(ctx context.Context) error {
 		}
 		s.guests = append(s.guests, g)
 	}
-	s.lun = &hypervisor{site: s.site, rnd: rand.New(rand.NewPCG(s.options.seed, 1))}
-	return sequence(ctx, s.site.store(coldVolume, coldData), s.eachGuest((*guest).install), s.lun.install, s.backupCommand("init"), s.packs.prepare)
+	s.luns = []*hypervisor{
+		{site: s.site, volume: lunVolume, connect: connectISCSI, rnd: rand.New(rand.NewPCG(s.options.seed, 1))},
+		{site: s.site, volume: namespaceVolume, connect: connectNVMe, rnd: rand.New(rand.NewPCG(s.options.seed, 2))},
+	}
+	return sequence(ctx, s.site.store(coldVolume, coldData), s.eachGuest((*guest).install),
+		s.eachLUN((*hypervisor).create), s.site.startSubsystem, s.eachLUN((*hypervisor).start), s.backupCommand("init"), s.packs.prepare)
 }
 
 // randomSteps runs rounds of one fault each. One operation runs during the fault, and another
@@ -110,7 +114,7 @@ func (s *soak) operation(name string, g *guest) action {
 }
 
 func (s *soak) fault(name string, meanwhile action) action {
-	checked := func(ctx context.Context) error { return sequence(ctx, meanwhile, s.lun.awaitProgress, s.checkHealth) }
+	checked := func(ctx context.Context) error { return sequence(ctx, meanwhile, s.awaitLUNs, s.checkHealth) }
 	return s.step(name, "", func(ctx context.Context) error { return faultNamed(name)(s, ctx, checked) })
 }
 
@@ -120,7 +124,7 @@ func (s *soak) rotateAll(ctx context.Context) error {
 
 // settle waits until the cluster has healed, and checks that all daemons and guests still run.
 func (s *soak) settle(ctx context.Context) error {
-	return sequence(ctx, s.site.onAll((*host).checkDaemons), s.site.awaitHealthy, s.awaitProgress, s.lun.awaitProgress, s.checkHealth, s.packs.count)
+	return sequence(ctx, s.site.onAll((*host).checkDaemons), s.site.awaitHealthy, s.awaitProgress, s.awaitLUNs, s.checkHealth, s.packs.count)
 }
 
 // convert changes the encoding of one guest's volume, and of the archive. The conversion goes on
@@ -141,6 +145,21 @@ func (s *soak) eachGuest(do func(*guest, context.Context) error) action {
 	return func(ctx context.Context) error {
 		for _, g := range s.guests {
 			if err := do(g, ctx); err != nil {
+				return err
+			}
+		}
+		return nil
+	}
+}
+
+func (s *soak) awaitLUNs(ctx context.Context) error {
+	return s.eachLUN((*hypervisor).awaitProgress)(ctx)
+}
+
+func (s *soak) eachLUN(do func(*hypervisor, context.Context) error) action {
+	return func(ctx context.Context) error {
+		for _, v := range s.luns {
+			if err := do(v, ctx); err != nil {
 				return err
 			}
 		}
