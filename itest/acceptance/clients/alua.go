@@ -14,9 +14,22 @@ import (
 	"pstorage/itest/harness/failover"
 )
 
-// aluaGuest is the environment of the guests. With random addresses, QEMU would translate a program
-// each time it starts.
-var aluaGuest = map[string]string{guestPackages: "sqlite3", "GUEST_CPUS": "1", "GUEST_CPU": "qemu64", "GUEST_BOOT": "tsc=reliable norandmaps"}
+// preparePathGuests sets the environment of guests with these packages, and builds their image.
+// With random addresses, QEMU would translate a program each time it starts.
+func preparePathGuests(ctx context.Context, packages string) (restore func(), err error) {
+	env := map[string]string{guestPackages: packages, "GUEST_CPUS": "1", "GUEST_CPU": "qemu64", "GUEST_BOOT": "tsc=reliable norandmaps"}
+	for name, value := range env {
+		err = errors.Join(err, os.Setenv(name, value))
+	}
+	return func() {
+		for name := range env {
+			os.Unsetenv(name)
+		}
+	}, errors.Join(err, trial.GuestImage(ctx))
+}
+
+// guestDatabase is the script with the workload of those guests.
+const guestDatabase = trial.GuestDir + "/database.sh"
 
 // aluaTrial has two guests with paths through three hosts. Its LUNs have these uses:
 //
@@ -43,13 +56,9 @@ type member struct {
 
 // alua fails the owner of a target with paths through three routed subnets.
 func (j *runner) alua(ctx context.Context) (said string, err error) {
-	for name, value := range aluaGuest {
-		if err := os.Setenv(name, value); err != nil {
-			return "", err
-		}
-		defer os.Unsetenv(name)
-	}
-	if err := trial.GuestImage(ctx); err != nil {
+	restore, err := preparePathGuests(ctx, "sqlite3")
+	defer restore()
+	if err != nil {
 		return "", err
 	}
 	ctx, cancel := context.WithTimeout(ctx, 2*trial.GuestTimeout)
@@ -59,7 +68,7 @@ func (j *runner) alua(ctx context.Context) (said string, err error) {
 	if err := errors.Join(err, trial.WriteExample("docs/how-to/iscsi-paths.md", "## Connect initiators", timeouts)); err != nil {
 		return "", err
 	}
-	options = append(options, "-f", timeouts, "-f", trial.GuestDir+"/reservations.sh")
+	options = append(options, "-f", timeouts, "-f", trial.GuestDir+"/reservations.sh", "-f", guestDatabase)
 	lab, err := failover.NewRouted(ctx, j.Binary, j.Dir, haNodes)
 	if err != nil {
 		return "", err
@@ -79,7 +88,7 @@ func (j *runner) alua(ctx context.Context) (said string, err error) {
 	t.connect(ctx)
 	t.reserve(ctx)
 	t.do(ctx, t.a, "begin")
-	slow := t.failOwners(ctx, j.Kinds)
+	slow := t.failOwners(ctx, j.Kinds, t.failOwner)
 	t.readOnly(ctx)
 	t.rollBack(ctx)
 	slow = errors.Join(slow, t.pause(ctx, "rollback of another LUN", 0))

@@ -47,7 +47,7 @@ func (t *aluaTrial) failures(ctx context.Context) []ownerFailure {
 }
 
 // failOwners runs the failures whose names match, and returns the pauses that were too long.
-func (t *aluaTrial) failOwners(ctx context.Context, kinds string) (slow error) {
+func (t *aluaTrial) failOwners(ctx context.Context, kinds string, fail func(context.Context, ownerFailure, int) time.Duration) (slow error) {
 	match, err := regexp.Compile(kinds)
 	if err != nil {
 		return err
@@ -57,7 +57,7 @@ func (t *aluaTrial) failOwners(ctx context.Context, kinds string) (slow error) {
 			continue
 		}
 		t.place(ctx, f.leads)
-		slow = errors.Join(slow, t.pause(ctx, f.name, t.failOwner(ctx, f, i)))
+		slow = errors.Join(slow, t.pause(ctx, f.name, fail(ctx, f, i)))
 		if t.err != nil {
 			t.err = fmt.Errorf("%s: %w", f.name, t.err)
 		}
@@ -75,22 +75,27 @@ func (t *aluaTrial) place(ctx context.Context, leads bool) {
 	t.do(ctx, t.a, "put 3 placed") // so that the next write takes the owner's path
 }
 
-// failOwner runs one failure, and returns how long the first write after it has taken. The guest
+// overwrite begins a failure, and returns how long the first write after it has taken. The guest
 // sends that write to the failed owner, repeats it through the new one, and then overwrites it. The
 // old owner must not complete it when it resumes.
-func (t *aluaTrial) failOwner(ctx context.Context, f ownerFailure, round int) time.Duration {
+func (t *aluaTrial) overwrite(ctx context.Context, f ownerFailure, round int) time.Duration {
 	old := t.owner
-	t.challenge(ctx)
 	t.step(func() error { return f.begin(old) })
-	if t.err != nil {
-		return 0
-	}
 	began := time.Now()
 	t.do(ctx, t.a, "put 3 stale")
 	took := time.Since(began)
 	t.do(ctx, t.a, "put 3 new%d && works", round)
 	t.step(func() error { return t.AwaitOther(ctx, old) })
 	t.findOwner(ctx)
+	return took
+}
+
+// failOwner runs one failure while the guests contend for reservations, and returns the result of
+// overwrite.
+func (t *aluaTrial) failOwner(ctx context.Context, f ownerFailure, round int) time.Duration {
+	old := t.owner
+	t.challenge(ctx)
+	took := t.overwrite(ctx, f, round)
 	standby := t.After(t.owner)
 	if standby == old {
 		standby = t.After(old)

@@ -1,4 +1,5 @@
-// Package clients tests libiscsi and the kernel's iSCSI and NBD clients, also through failovers.
+// Package clients tests libiscsi and the kernel's iSCSI, NVMe and NBD clients, also through
+// failovers.
 //
 // # Requirements
 //
@@ -10,6 +11,7 @@
 //   - alua: With paths through three routed hosts, ext4 and SQLite verify through ten failures of
 //     the owner. No request fails or exceeds 15 s, a fenced owner writes nothing, and reservations
 //     hold. GUEST_DEBIAN selects the clients.
+//   - nvme: The same with the kernel's NVMe/TCP driver, its multipath and nvme-cli.
 //   - guest-bond: Three hosts with VLANs on an active-backup bond, and guests on a bridge, survive
 //     pulled cables, a restart, a drain and a failover. No request takes over 15 s.
 //   - guest-map: A volume mapped with pstorage-nbd survives server crashes, a 25 s partition, and

@@ -22,6 +22,7 @@ func Trials(env *trial.Env) []trial.Trial {
 		{Name: "guest-failover-reservations", Run: j.guestFailoverReservations},
 		{Name: "guest-failover-mount", Run: j.guestFailoverMount},
 		{Name: "alua", Run: j.alua},
+		{Name: "nvme", Run: j.nvme},
 		{Name: "guest-bond", Run: j.guestBond},
 		{Name: "guest-map", Run: j.guestMap},
 	}
