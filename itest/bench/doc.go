@@ -17,6 +17,7 @@
 //
 // and, only on request, as they take some minutes:
 //
+//	nvme     one volume over NVMe/TCP and over iSCSI, with the same load generator
 //	ceph     writes that are flushed one by one, and what snapshots cost writers, against Ceph RBD
 //	packs    a 4+2 volume against three replicas, on seven chunk servers: speed, space and memory
 //	cephpacks  Ceph RBD on a 4+2 pool against three replicas, on seven OSDs

@@ -57,7 +57,7 @@ func run() (err error) {
 	flag.DurationVar(&c.time, "time", 3*time.Second, "length of each measurement")
 	flag.IntVar(&c.rounds, "rounds", 3, "measurements of each benchmark")
 	flag.StringVar(&c.suites, "suite", "front,fio,copy,cluster,iscsi,protection,disk",
-		"what to measure; also: ceph, packs, cephpacks, mount, slowdisk, slowdisk1, slowrebuild, delay")
+		"what to measure; also: nvme, ceph, packs, cephpacks, mount, slowdisk, slowdisk1, slowrebuild, delay")
 	flag.StringVar(&c.baseline, "baseline", "", "`PATH` of a second binary to compare with in the suites disk, slowdisk, slowdisk1 and delay")
 	flag.DurationVar(&c.long, "long", 45*time.Second, "length of the long runs of writes in those suites")
 	flag.Func("set", "set a cluster parameter in those suites, as `NAME=VALUE` (repeatable)", func(setting string) error {
@@ -93,7 +93,7 @@ func run() (err error) {
 	var errs []error
 	for suite := range strings.SplitSeq(c.suites, ",") {
 		f := map[string]func(context.Context, config) error{"front": front, "fio": throughFio, "copy": throughCopy,
-			"cluster": clusterSuite, "iscsi": iscsiSuite, "protection": protection, "ceph": againstCeph, "mount": mountSuite,
+			"cluster": clusterSuite, "iscsi": iscsiSuite, "nvme": nvmeSuite, "protection": protection, "ceph": againstCeph, "mount": mountSuite,
 			"disk": diskSuite, "slowdisk": slowDiskSuite, "slowdisk1": oneSlowDiskSuite, "delay": delaySuite,
 			"slowrebuild": slowRebuildSuite, "packs": packsSuite, "cephpacks": cephPacksSuite}[suite]
 		if f == nil {
