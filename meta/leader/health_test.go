@@ -136,6 +136,38 @@ func TestHealthIsUnknownAfterAChangeOfTheLeader(t *testing.T) {
 	})
 }
 
+func TestTheAgeOfAConditionOutlastsTheLeader(t *testing.T) {
+	play(t, 3, func(t *testing.T, c *metatest.Cluster, s []*metatest.Server) {
+		v := c.Client('a', 1).Open("/f")
+		v.Allocate(4)
+		leave(t, c, v)
+		since := func() int64 {
+			for _, found := range wellbeing(t, c).Conditions {
+				if found.Code == "chunks-degraded" {
+					return found.SinceUnix
+				}
+			}
+			return 0
+		}
+		s[1].Stop()
+		time.Sleep(time.Minute)
+		before := since()
+		c.Lead()
+		if time.Sleep(30 * time.Second); before == 0 || since() != before {
+			t.Errorf("the condition began at %d, and for the next leader at %d", before, since())
+		}
+
+		s[1].Start()
+		time.Sleep(time.Minute)
+		wantHealthy(t, c)
+		again := time.Now().Unix()
+		s[1].Stop()
+		if time.Sleep(10 * time.Second); since() < again {
+			t.Errorf("a condition that returned at %d began at %d", again, since())
+		}
+	})
+}
+
 func TestWhatChunksWaitForIsNamed(t *testing.T) {
 	play(t, 3, func(t *testing.T, c *metatest.Cluster, s []*metatest.Server) {
 		v := c.Client('a', 1).Open("/f")

@@ -74,6 +74,7 @@ func NewMonitor(leader Leader, checks Checks, causes Explainer) *Monitor {
 	m.surveyor = surveyor{leader: leader, sessions: checks.Sessions, waiting: &m.Clients.waiting}
 	causes.surveyor = &m.surveyor
 	m.health.Explain(causes.Explain)
+	m.health.Recall(events.Recaller())
 	return m
 }
 

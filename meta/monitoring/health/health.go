@@ -123,6 +123,7 @@ type Board struct {
 	mu      sync.Mutex
 	sources []Source
 	explain func(*fsm.View, List) List
+	recall  func(*fsm.View, Identity) time.Time
 	since   map[Identity]time.Time
 }
 
@@ -151,6 +152,10 @@ func (b *Board) Watch(s Source) {
 // and add their common causes. It is set before the first Look.
 func (b *Board) Explain(f func(*fsm.View, List) List) { b.explain = f }
 
+// Recall sets a function that returns when a condition began that is new to the Board, or the zero
+// time if it begins now. It is set before the first Look, and is not called concurrently.
+func (b *Board) Recall(f func(*fsm.View, Identity) time.Time) { b.recall = f }
+
 // Look returns the present conditions. It has to be called regularly, so that the Board knows when
 // each began.
 func (b *Board) Look(v *fsm.View) List {
@@ -169,7 +174,7 @@ func (b *Board) Look(v *fsm.View) List {
 			c.What, c.Outlook = c.What+". "+c.Outlook, ""
 		}
 	}
-	b.date(all)
+	b.date(v, all)
 	slices.SortStableFunc(all, func(a, b Condition) int {
 		return cmp.Or(cmp.Compare(b.Severity, a.Severity), cmp.Compare(a.rank(), b.rank()), a.Since.Compare(b.Since), cmp.Compare(a.Code.String(), b.Code.String()))
 	})
@@ -186,7 +191,7 @@ func (c *Condition) rank() int {
 
 // date sets the time when each condition began, unless its source has set it, and forgets
 // conditions that have ended.
-func (b *Board) date(all List) {
+func (b *Board) date(v *fsm.View, all List) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	now, since := time.Now(), make(map[Identity]time.Time, len(all))
@@ -196,10 +201,11 @@ func (b *Board) date(all List) {
 			continue
 		}
 		id := c.Identity()
-		began, known := b.since[id]
-		if !known {
-			began = now
+		began := b.since[id]
+		if began.IsZero() && b.recall != nil {
+			began = b.recall(v, id)
 		}
+		began = cmp.Or(began, now)
 		c.Since, since[id] = began, began
 	}
 	b.since = since
