@@ -27,8 +27,7 @@ type failingChunk struct {
 	first, last time.Time
 }
 
-// expired reports whether no attempt has followed, because the chunk is gone or waits for
-// something else.
+// expired reports whether no attempt has followed, because the chunk waits for something else.
 func (f *failingChunk) expired() bool { return time.Since(f.last) > lastPause+pullStall+stepWait }
 
 // setbacks follows one chunk of each file whose rebuilds fail, until it is rebuilt.
@@ -81,13 +80,20 @@ func (s *setbacks) forget() {
 	maps.DeleteFunc(s.files, func(_ uint64, f *failingChunk) bool { return f.expired() })
 }
 
-// Setback reports whether the rebuilds of a chunk of a file keep failing.
-func (e *Engine) Setback(file uint64) (Setback, bool) {
+// Setback reports whether the rebuilds of a chunk of a file keep failing. The failures no longer
+// count once the chunk is deleted or all of their targets are down.
+func (e *Engine) Setback(v *fsm.View, file uint64) (Setback, bool) {
 	e.setbacks.mu.Lock()
 	defer e.setbacks.mu.Unlock()
 	f := e.setbacks.files[file]
-	if f == nil || f.expired() || f.last.Sub(f.first) < lastingSetback {
+	if f == nil {
 		return Setback{}, false
 	}
-	return f.Setback, true
+	if f.expired() || !slices.ContainsFunc(f.Targets, e.isUp) || !v.Chunk(fsm.ChunkKey{File: file, Index: f.index}, &fsm.Chunk{}) {
+		delete(e.setbacks.files, file)
+		return Setback{}, false
+	}
+	return f.Setback, f.last.Sub(f.first) >= lastingSetback
 }
+
+func (e *Engine) isUp(server uint32) bool { return e.sessions.Get(server) != nil }

@@ -77,3 +77,18 @@ func TestAnOfflineServersConditionDoesNotPromiseAFailingRebuild(t *testing.T) {
 		}
 	})
 }
+
+func TestAFailingRebuildIsNotReportedOnceItsTargetIsDown(t *testing.T) {
+	play(t, func(t *testing.T, c *scene) {
+		c.returns(t, func(m *metapb.Command) error {
+			if m.GetPull() != nil {
+				return metatest.ErrSource
+			}
+			return nil
+		})
+		failing := func() bool { return strings.Contains(c.status(t).String(), "keeps failing") }
+		c.Within(30*time.Second, "the failures are reported", failing)
+		c.s[2].Stop()
+		c.Within(5*time.Second, "the report ends", func() bool { return !failing() })
+	})
+}

@@ -49,7 +49,7 @@ type Recovery interface {
 	// Unproven reports whether a crashed chunk of a file waits for a good copy of a block.
 	Unproven(file uint64) bool
 	// Setback reports whether the rebuilds of a chunk of a file keep failing.
-	Setback(file uint64) (recovery.Setback, bool)
+	Setback(v *fsm.View, file uint64) (recovery.Setback, bool)
 	// BriefWait reports whether crashed chunks of a file wait only briefly for servers that are down.
 	BriefWait(v *fsm.View, file uint64) (time.Duration, bool)
 }

@@ -231,7 +231,7 @@ func (j *volumeJudge) offlineChunks(a Degradation, down []uint32) health.Conditi
 func (j *volumeJudge) lacking(down []uint32, c health.Condition) health.Condition {
 	short, broken := j.places.shortage(j.policy, j.policy.Norm), brokenPaths(j.sessions, j.v, j.file)
 	stuck := j.places.under(j.policy).notFull < int(j.policy.Norm)
-	setback, failing := j.recovery.Setback(j.file)
+	setback, failing := j.recovery.Setback(j.v, j.file)
 	if failing {
 		c.Obstacle = describeSetback(setback)
 	} else if stuck {
