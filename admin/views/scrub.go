@@ -31,8 +31,9 @@ type Scrub struct {
 	Total         uint64    `json:"total_chunks"`
 	Checked       uint64    `json:"checked_chunks"`
 	Skipped       uint64    `json:"skipped_chunks"`
-	Unrepaired    uint64    `json:"unrepaired_chunks"` // skipped because of a corrupt replica
-	CorruptBlocks uint64    `json:"corrupt_blocks"`    // that failed their checksums
+	Unrepaired    uint64    `json:"unrepaired_chunks"`         // skipped because of a corrupt replica
+	Degraded      uint64    `json:"degraded_chunks,omitempty"` // checked, but some replicas were missing or out of sync
+	CorruptBlocks uint64    `json:"corrupt_blocks"`            // that failed their checksums
 	LostBlocks    uint64    `json:"lost_blocks"`
 	Obstacle      string    `json:"obstacle,omitempty"` // why chunks are postponed or were skipped
 }
@@ -41,7 +42,8 @@ type Scrub struct {
 func NewScrub(r *scrubpb.Run) Scrub {
 	s := Scrub{ID: r.GetId(), Kind: strings.ToLower(r.GetKind().String()), Volume: strings.TrimPrefix(r.GetPath(), "/"), State: ScrubCompleted,
 		Started: r.GetStarted(), Finished: r.GetFinished(), Total: r.GetChecked() + r.GetSkipped(), Checked: r.GetChecked(), Skipped: r.GetSkipped(),
-		Unrepaired: r.GetUnrepaired(), CorruptBlocks: r.GetCorruptBlocks(), LostBlocks: r.GetLostBlocks(), Obstacle: r.GetObstacle()}
+		Unrepaired: r.GetUnrepaired(), Degraded: r.GetDegraded(), CorruptBlocks: r.GetCorruptBlocks(), LostBlocks: r.GetLostBlocks(),
+		Obstacle: r.GetObstacle()}
 	s.StartedAt, s.FinishedAt = Time(s.Started), Time(s.Finished)
 	switch {
 	case r.Running():
@@ -71,8 +73,12 @@ type ScrubResult struct {
 
 // Summary is the result in one line.
 func (r ScrubResult) Summary() string {
-	return fmt.Sprintf("checked %d of %s: %s, %d lost, %d diverged", r.Checked, english.Count(r.Total, "chunk"),
+	text := fmt.Sprintf("checked %d of %s: %s, %d lost, %d diverged", r.Checked, english.Count(r.Total, "chunk"),
 		english.Count(r.CorruptBlocks, "corrupt block"), r.LostBlocks, len(r.Diverged))
+	if r.Degraded > 0 {
+		text += "; " + english.Count(r.Degraded, "chunk") + " lacked a replica in sync"
+	}
+	return text
 }
 
 // DivergedBlock is a block of 4 KiB whose replicas were found to differ.

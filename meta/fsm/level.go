@@ -104,6 +104,8 @@ const (
 	TemporaryOfflineLevel = 15
 	// NVMeLevel: a target whose name is an NQN is an NVMe subsystem.
 	NVMeLevel = 15
+	// DegradedScrubLevel: scrubs count the chunks that lacked a replica (Run.degraded).
+	DegradedScrubLevel = 15
 )
 
 // LevelOf returns the level that a cluster needs for a command. Recovered.skip needs none: the

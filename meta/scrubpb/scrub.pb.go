@@ -507,6 +507,7 @@ type Run struct {
 	Unrepaired    uint64                 `protobuf:"varint,14,opt,name=unrepaired,proto3" json:"unrepaired,omitempty"`                            // skipped chunks that have a corrupt replica
 	CorruptBlocks uint64                 `protobuf:"varint,15,opt,name=corrupt_blocks,json=corruptBlocks,proto3" json:"corrupt_blocks,omitempty"` // that failed their checksums
 	LostBlocks    uint64                 `protobuf:"varint,16,opt,name=lost_blocks,json=lostBlocks,proto3" json:"lost_blocks,omitempty"`
+	Degraded      uint64                 `protobuf:"varint,800,opt,name=degraded,proto3" json:"degraded,omitempty"` // checked chunks that lacked a replica
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -649,6 +650,13 @@ func (x *Run) GetCorruptBlocks() uint64 {
 func (x *Run) GetLostBlocks() uint64 {
 	if x != nil {
 		return x.LostBlocks
+	}
+	return 0
+}
+
+func (x *Run) GetDegraded() uint64 {
+	if x != nil {
+		return x.Degraded
 	}
 	return 0
 }
@@ -2152,7 +2160,7 @@ const file_meta_scrubpb_scrub_proto_rawDesc = "" +
 	"\x10AcknowledgeReply\x12\x18\n" +
 	"\avolumes\x18\x01 \x01(\x04R\avolumes\x12\x16\n" +
 	"\x06blocks\x18\x02 \x01(\x04R\x06blocks\x12*\n" +
-	"\x10continued_chunks\x18\xa0\x06 \x01(\x04R\x0fcontinuedChunks\"\xa8\x04\n" +
+	"\x10continued_chunks\x18\xa0\x06 \x01(\x04R\x0fcontinuedChunks\"\xc5\x04\n" +
 	"\x03Run\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x04R\x02id\x12/\n" +
 	"\x04kind\x18\x02 \x01(\x0e2\x1b.pstorage.scrub.v1.Run.KindR\x04kind\x12\x12\n" +
@@ -2173,7 +2181,8 @@ const file_meta_scrubpb_scrub_proto_rawDesc = "" +
 	"unrepaired\x12%\n" +
 	"\x0ecorrupt_blocks\x18\x0f \x01(\x04R\rcorruptBlocks\x12\x1f\n" +
 	"\vlost_blocks\x18\x10 \x01(\x04R\n" +
-	"lostBlocks\"0\n" +
+	"lostBlocks\x12\x1b\n" +
+	"\bdegraded\x18\xa0\x06 \x01(\x04R\bdegraded\"0\n" +
 	"\x04Kind\x12\r\n" +
 	"\tREQUESTED\x10\x00\x12\f\n" +
 	"\bPERIODIC\x10\x01\x12\v\n" +

@@ -62,6 +62,19 @@ func slowly() error {
 	return nil
 }
 
+func TestAScrubCountsTheChunksThatLackAReplica(t *testing.T) {
+	play(t, func(t *testing.T, c *scene) {
+		if run := c.finished(c.request("/f"), time.Minute); run.Checked != 1 || run.Degraded != 0 {
+			t.Errorf("with all replicas: %v", run)
+		}
+		c.s[2].Stop()
+		sure(c.v.Drop(c.s[2].ID))
+		if run := c.finished(c.request("/f"), time.Minute); run.Checked != 1 || run.Degraded != 1 {
+			t.Errorf("without one replica: %v", run)
+		}
+	})
+}
+
 func TestTheNextLeaderContinuesAScrub(t *testing.T) {
 	play(t, func(t *testing.T, c *scene) {
 		sure(c.Leader().Resize(t.Context(), &metapb.ResizeRequest{Path: "/f", Size: 4 << 30}))

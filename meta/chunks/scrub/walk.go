@@ -50,6 +50,8 @@ type walk struct {
 	options compare.Options
 	corrupt uint64    // chunks that the last batch postponed for a corrupt replica
 	due     time.Time // of a periodic run's next batch
+
+	countsDegraded bool // all metadata servers know that count
 }
 
 func newWalk(r *Runs, run *scrubpb.Run) *walk {
@@ -105,6 +107,7 @@ func (w *walk) plan() (batch []*scrubpb.Chunk, interval time.Duration, err error
 			interval = chunkInterval(max(w.run.Total, countChunks(v)), set)
 			size = min(size, int(time.Minute/interval))
 		}
+		w.countsDegraded = v.Level() >= fsm.DegradedScrubLevel
 		w.options.Rate, batch = readRate(v.Config(), fullest), nextChunks(v, w.run, max(size, 1))
 		return nil
 	})
@@ -144,6 +147,9 @@ func (w *walk) check(ctx context.Context, batch []*scrubpb.Chunk) {
 		if w.run.CorruptBlocks += found[i].Corrupt; err == nil {
 			w.run.Checked++
 			w.run.LostBlocks += found[i].Lost
+			if found[i].Degraded && w.countsDegraded {
+				w.run.Degraded++
+			}
 			continue
 		}
 		if errors.Is(err, compare.ErrCorrupt) {
@@ -205,6 +211,9 @@ func (w *walk) commit(ctx context.Context) error {
 func (w *walk) report() {
 	e := events.Event{Code: "scrub-finished"}
 	e.What = fmt.Sprintf("the %s scrub has checked %s", strings.ToLower(w.run.Kind.String()), english.Count(w.run.Checked, "chunk"))
+	if w.run.Degraded > 0 {
+		e.What += fmt.Sprintf(" (%d without all replicas)", w.run.Degraded)
+	}
 	if w.run.Path != "" {
 		e.Objects = []string{w.run.Path[1:]}
 	}

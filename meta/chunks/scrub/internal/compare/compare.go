@@ -85,10 +85,11 @@ type Options struct {
 	LimitIfBusy bool                 // Rate applies only while clients load a server
 }
 
-// Findings counts damaged blocks other than diverged ones.
+// Findings describes the damage of a chunk, other than diverged blocks.
 type Findings struct {
-	Corrupt uint64 // failed their checksums; recovery repairs them
-	Lost    uint64 // have no valid replica
+	Corrupt  uint64 // blocks that failed their checksums; recovery repairs them
+	Lost     uint64 // blocks without a valid replica
+	Degraded bool   // fewer replicas are in sync than the volume should have
 }
 
 // Check compares the replicas of a chunk, and updates its record of diverged blocks. It succeeds if
@@ -96,8 +97,9 @@ type Findings struct {
 func (c *Comparer) Check(ctx context.Context, k fsm.ChunkKey, o Options) (Findings, error) {
 	x := &comparison{Comparer: c, key: k, options: o}
 	err := x.load()
+	x.findings.Degraded = x.file != nil && len(x.chunk.Insync) < int(x.file.Policy.Norm)
 	if nothingToCheck := !o.Verify && len(x.chunk.Insync) == 1; nothingToCheck { // even if its server is down
-		return Findings{}, nil
+		return x.findings, nil
 	}
 	if err != nil {
 		return Findings{}, ignoreDeleted(err)
