@@ -15,6 +15,7 @@ import (
 	"pstorage/cli/host"
 	"pstorage/cs"
 	"pstorage/cs/store"
+	"pstorage/meta/monitoring/daemons"
 )
 
 type csOptions struct {
@@ -72,6 +73,9 @@ func (o *csOptions) run(cmd *cobra.Command, env *cmdutil.Env, _ []string) error 
 			return nil, err
 		}
 		r, err := startCS(ctx, env, h, cs.Config{Dir: dir, MDS: mds, Address: now, FailureDomain: where})
+		if err != nil && !errors.Is(err, cs.ErrRemoved) {
+			announceFailure(ctx, env, daemons.ChunkServer, dir, err)
+		}
 		if err == nil && o.address != "" {
 			if err := host.MoveCS(env, dir, o.address); err != nil {
 				h.Logger.Warn("cannot save the address; specify it with -a again at the next start", "error", err)

@@ -79,9 +79,9 @@ Unix sockets, unless you set --nbd-socket-group.`,
 	return cmd
 }
 
-// announcing reports a failed start to the cluster, if a service manager will retry it.
+// announcing reports a failed start to the cluster, unless another front end is running.
 func (o *targetOptions) announcing(ctx context.Context, env *cmdutil.Env, err error) error {
-	if err == nil || o.started || env.Getenv("NOTIFY_SOCKET") == "" {
+	if err == nil || o.started {
 		return err
 	}
 	state := o.stateDir(env)

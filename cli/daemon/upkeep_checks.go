@@ -165,11 +165,11 @@ func shareAny(a, b []string) bool {
 // announceTimeout is how long a daemon that cannot start waits for the leader.
 const announceTimeout = 2 * time.Second
 
-// announceFailure tells the leader why a daemon cannot start. Without that, the service manager
-// would retry unnoticed.
+// announceFailure tells the leader why a daemon cannot start, if a service manager would otherwise
+// retry unnoticed.
 func announceFailure(ctx context.Context, env *cmdutil.Env, kind, name string, failure error) {
 	log, err := env.Logger()
-	if err != nil {
+	if err != nil || env.Getenv("NOTIFY_SOCKET") == "" {
 		return
 	}
 	ctx, cancel := context.WithTimeout(ctx, announceTimeout)

@@ -139,3 +139,21 @@ func TestAFrontEndThatItsServiceManagerCannotStartIsReported(t *testing.T) {
 	must(t, c.StartTargets(newContext(t)))
 	awaitDown(t, c)
 }
+
+func TestAChunkServerThatRefusesItsJournalIsReported(t *testing.T) {
+	t.Parallel()
+	manager := filepath.Join(t.TempDir(), "notify")
+	c := newCluster(t, cluster.Options{Servers: 1, Closed: true, Journal: journalMB, Env: []string{"NOTIFY_SOCKET=" + manager}})
+	c.CS[0].Kill()
+	must(t, os.Rename(c.JournalDir(0), c.JournalDir(0)+".away"))
+	if err := c.StartCS(newContext(t), 0); err == nil {
+		t.Fatal("it has started")
+	}
+	awaitDown(t, c, "csd")
+	s, err := c.State(t.Context())
+	must(t, err)
+	must(t, hasText(fmt.Sprint(s.Conditions), "configure-cs -r "+c.CSDir(0)+" -d --force"))
+	must(t, os.Rename(c.JournalDir(0)+".away", c.JournalDir(0)))
+	startCS(t, c, 0)
+	awaitDown(t, c)
+}
