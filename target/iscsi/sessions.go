@@ -3,7 +3,7 @@ package iscsi
 import (
 	"context"
 	"fmt"
-	"maps"
+	"math"
 	"slices"
 	"strings"
 )
@@ -36,16 +36,17 @@ func (s *session) describe() SessionInfo {
 		Account: s.who.User, Since: s.since, Problem: s.problem(info, former), Failure: s.failure(), Former: former}
 }
 
-// failure describes the first LUN whose volume cannot be opened.
-func (s *session) failure() string {
+// failure describes the lowest LUN whose volume cannot be opened.
+func (s *session) failure() (text string) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	for _, number := range slices.Sorted(maps.Keys(s.paths)) {
-		if text := s.paths[number].failure.Load(); text != nil {
-			return *text
+	lowest := math.MaxInt
+	for number, p := range s.paths {
+		if failure := p.failure.Load(); failure != nil && number < lowest {
+			lowest, text = number, *failure
 		}
 	}
-	return ""
+	return text
 }
 
 // formerDisks returns SessionInfo.Former.
