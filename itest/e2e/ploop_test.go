@@ -223,6 +223,8 @@ func TestFrontEndsServeDisksInACluster(t *testing.T) {
 	address := portal(t, "127.0.0.1")
 	must(t, run("iscsi", "create", "-n", "disk", "-a", address))
 	must(t, run("iscsi", "lun-add", "-t", "disk", "-l", "1", "--disk", disk))
+	must(t, run("ploop", "resize", "-s", "123m", disk))
+	must(t, hasText(command(t, c, "iscsi", "list", "-t", "disk"), " 123M"))
 	must(t, run("iscsi", "start", "-t", "disk", "--wait", "1m"))
 	s, err := initiator.Login(newContext(t), address, initiator.Options{Initiator: otherName, Target: "iqn.2014-04.com.pstorage:disk"})
 	must(t, err)

@@ -55,6 +55,8 @@ var allowed = map[string][]string{
 	"meta/raft/requestid":     {"meta/metapb"},
 	"meta/client":             {"meta/metapb", "meta/raft/position", "meta/raft/requestid", "meta/targetpb", "meta/discovery", "meta/trust"},
 	"meta":                    nil,
+	"meta/services/targets":   {"meta", "ploop/descriptor"},
+	"ploop/descriptor":        nil,
 	"blockstore/block":        {"cs/wire/handoff"},
 	"blockstore/cache":        {"blockstore/block", "cs/disk", "meta/rules"},
 	"blockstore": {"cs/pack", "cs/shards", "meta/packpb", "cs/wire", "cs/chunk", "cs/storeapi", "meta/monitoring/activity", "meta/snapshots/liveness",

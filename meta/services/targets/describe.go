@@ -8,6 +8,7 @@ import (
 	"pstorage/meta/fsm"
 	"pstorage/meta/fsm/fsmpb"
 	"pstorage/meta/targetpb"
+	"pstorage/ploop/descriptor"
 )
 
 // describe describes a target: its record, the state of its volumes, and the last report of its
@@ -25,7 +26,7 @@ func (s *Service) describe(v *fsm.View, t *fsmpb.Target, sessions bool) *targetp
 		lun := &targetpb.Lun{Number: l.Number, BlockSize: l.BlockSize, ReadOnly: l.ReadOnly, File: l.File, Kept: l.Kept,
 			Mask: maskOut(l.Mask), Offline: l.Offline, Temporary: l.OfflineUntil != 0, Unblocked: l.Unblocked}
 		if f, err := v.File(l.File); err == nil {
-			lun.Path, lun.Size, lun.Disk, lun.Serial = f.Path, f.Node.Size, f.Node.Disk, fsm.SerialOf(v, f)
+			lun.Path, lun.Size, lun.Disk, lun.Serial = f.Path, lunSize(v, f.Node), f.Node.Disk, fsm.SerialOf(v, f)
 			lun.Used = min(f.Counts.Chunks*f.Policy.ChunkSize, f.Node.Size)
 			lun.UsedEarlier = f.EarlierChunks * f.Policy.ChunkSize
 			lun.TakenOver = f.Node.TakenOver || isForeignNamespace(t, f)
@@ -56,6 +57,21 @@ func (s *Service) describe(v *fsm.View, t *fsmpb.Target, sessions bool) *targetp
 		s.describePaths(v, t, out)
 	}
 	return out
+}
+
+// lunSize returns the size of a LUN's volume, or of its ploop disk, which may have been resized
+// since the LUN was added. The leader can read a descriptor only if it is a small file.
+func lunSize(v *fsm.View, volume *fsmpb.Node) uint64 {
+	if volume.Disk == "" {
+		return volume.Size
+	}
+	path, _, _ := strings.Cut(volume.Disk, "@")
+	if f, err := v.Lookup(path); err == nil {
+		if d, err := descriptor.Parse(v.Content(f.ID), ""); err == nil {
+			return uint64(d.Size)
+		}
+	}
+	return volume.Size
 }
 
 // stateOn is state for a node that may be too old for the target.

@@ -29,7 +29,7 @@ type LUNSettings struct {
 	Unblocked []string
 	// Size is that of the volume, for standby paths.
 	Size int64
-	// IsDisk says that the LUN shows a ploop disk, whose Size was recorded when the LUN was added.
+	// IsDisk says that the LUN shows a ploop disk, which may have been resized since Size was read.
 	IsDisk bool
 }
 
