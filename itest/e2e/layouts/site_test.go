@@ -22,6 +22,7 @@ import (
 	"pstorage/itest/harness/effort"
 	"pstorage/itest/harness/eventually"
 	"pstorage/itest/harness/hosts"
+	"pstorage/itest/harness/scratch"
 )
 
 // patience is how long the cluster may take to reach a state.
@@ -64,7 +65,8 @@ func newSite(t *testing.T, layout hosts.Layout) *site {
 	hosts.Require(t, err)
 	t.Cleanup(network.Close)
 	s := &site{t: t, ctx: t.Context(), layout: layout, chosen: map[*machine][]string{}}
-	dir, err := os.MkdirTemp("", "pst") // short, as it has sockets in it
+	// The pauses must be those of the network, and not of a disk that other tests keep busy.
+	dir, err := os.MkdirTemp(scratch.Memory(), "pst") // short, as it has sockets in it
 	s.must(err)
 	t.Cleanup(func() {
 		if t.Failed() {

@@ -20,10 +20,19 @@ const (
 	ampleBytes = 20 << 30
 )
 
+const memory = "/dev/shm"
+
+// Memory returns a directory in memory, or "" for the default one if that is low on space.
+func Memory() string {
+	if isUsable(memory) {
+		return memory
+	}
+	return ""
+}
+
 // New creates a directory for temporary files, on a file system that is not low on space. Memory is
 // faster, whereas a disk also exercises direct I/O and real syncs.
 func New(preferMemory bool) (string, error) {
-	const memory = "/dev/shm"
 	candidates := []string{os.TempDir(), "/var/tmp", memory}
 	if preferMemory && os.Getenv("TMPDIR") == "" {
 		candidates = slices.Insert(candidates, 0, memory)
