@@ -36,8 +36,13 @@ var daemonKinds = map[string]struct{ object, code string }{
 
 // excuses knows until when the absence of servers is no alarm.
 type excuses struct {
-	mu    sync.Mutex
-	until map[subject]time.Time
+	mu  sync.Mutex
+	all map[subject]excuse
+}
+
+type excuse struct {
+	until   time.Time
+	started time.Time // of the next process; zero: there is none yet
 }
 
 type subject struct{ kind, object string }
@@ -46,22 +51,24 @@ type subject struct{ kind, object string }
 func (e *excuses) note(code string, who subject, at time.Time) {
 	e.mu.Lock()
 	defer e.mu.Unlock()
-	if e.until == nil {
-		e.until = map[subject]time.Time{}
+	if e.all == nil {
+		e.all = map[subject]excuse{}
 	}
-	maps.DeleteFunc(e.until, func(_ subject, until time.Time) bool { return at.After(until) })
+	maps.DeleteFunc(e.all, func(_ subject, x excuse) bool { return at.After(x.until) })
 	switch {
 	case strings.HasSuffix(code, "-stopped"):
-		e.until[who] = at.Add(maintenance)
-	case strings.HasSuffix(code, "-started") && e.until[who].After(at.Add(startTimeout)):
-		e.until[who] = at.Add(startTimeout)
+		e.all[who] = excuse{until: at.Add(maintenance)}
+	case strings.HasSuffix(code, "-started") && e.all[who].until.After(at.Add(startTimeout)):
+		e.all[who] = excuse{until: at.Add(startTimeout), started: at}
 	}
 }
 
-func (e *excuses) has(kind, object string) bool {
+// covers reports whether an absence is excused. One that began after the server's start is a crash.
+func (e *excuses) covers(absent *health.Condition) bool {
 	e.mu.Lock()
 	defer e.mu.Unlock()
-	return time.Now().Before(e.until[subject{kind, object}])
+	x := e.all[subject{absent.Kind, absent.Object}]
+	return time.Now().Before(x.until) && (x.started.IsZero() || !absent.Since.After(x.started))
 }
 
 // recall reads from the log of events what earlier leaders knew.

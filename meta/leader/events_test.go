@@ -212,6 +212,16 @@ func TestMaintenanceHidesNoFailure(t *testing.T) {
 	})
 }
 
+func TestACrashRightAfterARestartIsNoPlannedStop(t *testing.T) {
+	watch(t, func(w *watched) {
+		w.stop(w.servers[0])
+		w.start(w.servers[0])
+		time.Sleep(5 * time.Second)
+		w.servers[0].Stop()
+		w.says("chunk-server-down: Chunk server 1025 on host host0 is down")
+	})
+}
+
 func TestAFullDiskAndAFillingClusterAreEvents(t *testing.T) {
 	watch(t, func(w *watched) {
 		w.servers[1].SetFree(0)

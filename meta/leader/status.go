@@ -46,7 +46,7 @@ func (l *Leader) Status(_ context.Context, in *metapb.StatusRequest) (*metapb.St
 func (l *Leader) beginMonitor() {
 	checks := status.Checks{Sessions: l.sessions, Servers: l.servers, Metadata: l.consensus.Metadata, Settings: licensedSettings, Disk: l.disks.NameOf}
 	answers := func(host string) bool { return l.daemons.Answers(host) } // l.daemons is set later
-	l.monitor = status.NewMonitor(monitored{l}, checks, status.Explainer{Stopped: l.excuses.has, Answers: answers})
+	l.monitor = status.NewMonitor(monitored{l}, checks, status.Explainer{Stopped: l.excuses.covers, Answers: answers})
 	for _, s := range l.sources() {
 		l.Watch(s)
 	}

@@ -25,8 +25,8 @@ var (
 
 // Explainer finds the root causes of health conditions.
 type Explainer struct {
-	Stopped func(kind, object string) bool // whether an administrator stopped the server
-	Answers func(host string) bool         // whether the host still responds
+	Stopped func(absent *health.Condition) bool // whether an administrator stopped the server
+	Answers func(host string) bool              // whether the host still responds
 
 	surveyor *surveyor // set by NewMonitor
 }
@@ -59,7 +59,7 @@ func (e Explainer) Explain(v *fsm.View, all health.List) health.List {
 func (e Explainer) markPlanned(all health.List, absent []*health.Condition, maintained map[subject]string) {
 	stopped, crashed := 0, 0
 	for _, c := range absent {
-		intended := maintained[subject{c.Kind, c.Object}] != "" || e.Stopped(c.Kind, c.Object)
+		intended := maintained[subject{c.Kind, c.Object}] != "" || e.Stopped(c)
 		if c.Kind != health.Host && c.Code != catalog.ChunkServerOffline && intended {
 			c.Planned, c.What = true, "{is|are} stopped"
 		}
