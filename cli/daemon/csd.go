@@ -67,15 +67,14 @@ func (o *csOptions) run(cmd *cobra.Command, env *cmdutil.Env, _ []string) error 
 	}
 	cluster, _ := host.ClusterOf(dir, "cs")
 	d := Process{Env: env, Cluster: cluster, Name: dir, Lock: filepath.Join(dir, host.LockName), Services: 1, Metrics: o.metrics, inWritePath: true}
+	var refusal error // of the server to start
 	err = d.Run(cmd, func(ctx context.Context, h Runtime) (*Service, error) {
 		where, err := host.ApplyPlace(env, dir, o.given)
 		if err != nil {
 			return nil, err
 		}
 		r, err := startCS(ctx, env, h, cs.Config{Dir: dir, MDS: mds, Address: now, FailureDomain: where})
-		if err != nil && !errors.Is(err, cs.ErrRemoved) {
-			announceFailure(ctx, env, daemons.ChunkServer, dir, err)
-		}
+		refusal = err
 		if err == nil && o.address != "" {
 			if err := host.MoveCS(env, dir, o.address); err != nil {
 				h.Logger.Warn("cannot save the address; specify it with -a again at the next start", "error", err)
@@ -88,6 +87,8 @@ func (o *csOptions) run(cmd *cobra.Command, env *cmdutil.Env, _ []string) error 
 	})
 	if errors.Is(err, cs.ErrRemoved) {
 		err = errors.Join(err, host.Retire(cmd.Context(), env, cluster, dir))
+	} else if refusal != nil {
+		announceFailure(cmd.Context(), env, daemons.ChunkServer, dir, refusal)
 	}
 	return o.removed.mark(err)
 }

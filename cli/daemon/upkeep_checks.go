@@ -7,6 +7,7 @@ import (
 	"net"
 	"os"
 	"slices"
+	"strings"
 	"syscall"
 	"time"
 
@@ -179,7 +180,7 @@ func announceFailure(ctx context.Context, env *cmdutil.Env, kind, name string, f
 		return
 	}
 	self, probed := report.NewProcess(kind, name, cmdutil.Version, &report.Recent{}, newRegistry()), make(chan struct{}, 1)
-	self.Daemon.StartError = daemons.Literal(failure.Error())
+	self.Daemon.StartError = daemons.Literal(strings.ReplaceAll(failure.Error(), "\n", "; "))
 	self.AddFindings(func(*metapb.Vitals) { retry.Wake(probed) })
 	self.Attend(conn.Client, log)
 	select {
