@@ -76,7 +76,7 @@ func (r ScrubResult) Summary() string {
 	text := fmt.Sprintf("checked %d of %s: %s, %d lost, %d diverged", r.Checked, english.Count(r.Total, "chunk"),
 		english.Count(r.CorruptBlocks, "corrupt block"), r.LostBlocks, len(r.Diverged))
 	if r.Degraded > 0 {
-		text += "; " + english.Count(r.Degraded, "chunk") + " lacked a replica in sync"
+		text += fmt.Sprintf("; %d of the checked chunks lacked a replica in sync", r.Degraded)
 	}
 	return text
 }

@@ -97,6 +97,9 @@ func writeScrubs(w io.Writer, all views.Scrubs) error {
 	}
 	titles := []string{"ID", "KIND", "VOLUME", "STATE", "CHUNKS", "CORRUPT", "LOST", "STARTED (UTC)", "OBSTACLE"}
 	return print.List(w, titles, all.Scrubs, func(s views.Scrub) []string {
+		if s.Obstacle == "" && s.Degraded > 0 {
+			s.Obstacle = fmt.Sprintf("%d lacked a replica", s.Degraded)
+		}
 		return []string{fmt.Sprint(s.ID), s.Kind, cmp.Or(s.Volume, "(all)"), s.State, fmt.Sprintf("%d/%d", s.Checked, s.Total),
 			fmt.Sprint(s.CorruptBlocks), fmt.Sprint(s.LostBlocks), date(s.Started), cmp.Or(s.Obstacle, "-")}
 	})
