@@ -75,6 +75,16 @@ func TestAScrubCountsTheChunksThatLackAReplica(t *testing.T) {
 	})
 }
 
+func TestAScrubOfDegradedChunksFinishesDuringAnUpgrade(t *testing.T) {
+	playAt(t, fsm.DegradedScrubLevel-1, func(t *testing.T, c *scene) {
+		c.s[2].Stop()
+		sure(c.v.Drop(c.s[2].ID))
+		if run := c.finished(c.request("/f"), time.Minute); run.Checked != 1 || run.Degraded != 0 {
+			t.Errorf("the run is %v", run)
+		}
+	})
+}
+
 func TestTheNextLeaderContinuesAScrub(t *testing.T) {
 	play(t, func(t *testing.T, c *scene) {
 		sure(c.Leader().Resize(t.Context(), &metapb.ResizeRequest{Path: "/f", Size: 4 << 30}))
