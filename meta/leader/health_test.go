@@ -168,6 +168,24 @@ func TestTheAgeOfAConditionOutlastsTheLeader(t *testing.T) {
 	})
 }
 
+func TestANewLeaderPromisesNoRebuildBeforeItKnowsTheServers(t *testing.T) {
+	play(t, 3, func(t *testing.T, c *metatest.Cluster, s []*metatest.Server) {
+		s[1].Stop()
+		time.Sleep(10 * time.Second)
+		v := c.Client('a', 1).Open("/f")
+		v.Reconcile()
+		v.Allocate(4)
+		c.Lead()
+		for range 20 {
+			time.Sleep(time.Second / 2)
+			if text := wellbeing(t, c).String(); strings.Contains(text, "being rebuilt") {
+				t.Fatal(text)
+			}
+		}
+		wantCondition(t, c, health.Degraded, "chunks-degraded", "f")
+	})
+}
+
 func TestWhatChunksWaitForIsNamed(t *testing.T) {
 	play(t, 3, func(t *testing.T, c *metatest.Cluster, s []*metatest.Server) {
 		v := c.Client('a', 1).Open("/f")

@@ -42,6 +42,7 @@ func (sv *surveyor) volumes(v *fsm.View, add func(health.Condition)) {
 func (sv *surveyor) judgeVolumes(v *fsm.View, degraded map[uint64]Degradation, add func(health.Condition)) {
 	sv.leader.Limits(v, add)
 	j := &volumeJudge{v: v, places: sv.newPlaces(v), sessions: sv.sessions, recovery: sv.leader.Recovery(), shortages: map[string]bool{}}
+	j.gathering = slices.ContainsFunc(v.Servers(), func(s *fsmpb.Server) bool { return !s.Dropped && sv.sessions.MayComeBack(s.Id) })
 	var found health.List
 	j.add = func(c health.Condition) { found = append(found, c) }
 	suspects := slices.Concat(slices.Collect(maps.Keys(degraded)), slices.Collect(v.IDs(fsm.Degraded)), slices.Collect(v.IDs(fsm.Held)))
@@ -138,6 +139,7 @@ type volumeJudge struct {
 	add       func(health.Condition)
 	reported  int
 	shortages map[string]bool // already reported for the whole cluster
+	gathering bool            // a new leader does not know yet which chunk servers are up
 
 	file   uint64
 	name   string
@@ -259,7 +261,9 @@ func (j *volumeJudge) lacking(down []uint32, c health.Condition) health.Conditio
 	case c.Severity == health.Degraded && j.isRebuildPaused():
 		c.What += ". " + rebuildPaused
 	default:
-		c.What += ". The missing replicas are being rebuilt"
+		if !j.gathering {
+			c.What += ". The missing replicas are being rebuilt"
+		}
 		c.Planned = c.Severity == health.Degraded // the cause was an event already
 	}
 	if c.Severity == health.Blocked && j.places.under(j.policy).notFull < int(j.policy.Min) { // no rebuild can end the wait
