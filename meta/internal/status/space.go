@@ -82,8 +82,13 @@ func (sp Space) fitsMinimum(v *fsm.View) bool {
 	return placement.Room(r.now, domain, max(1, int(root.Policy.Min))) > 0
 }
 
+// isGathering reports whether a new leader does not know yet which chunk servers are up.
+func isGathering(v *fsm.View, live *sessions.Registry) bool {
+	return slices.ContainsFunc(v.Servers(), func(s *fsmpb.Server) bool { return !s.Dropped && live.MayComeBack(s.Id) })
+}
+
 func (sp Space) defaultRooms(v *fsm.View) (*rooms, *fsm.File) {
-	if slices.ContainsFunc(v.Servers(), func(s *fsmpb.Server) bool { return !s.Dropped && sp.sessions.MayComeBack(s.Id) }) {
+	if isGathering(v, sp.sessions) {
 		return nil, nil
 	}
 	root, err := v.File(fsm.Root)

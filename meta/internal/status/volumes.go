@@ -42,7 +42,7 @@ func (sv *surveyor) volumes(v *fsm.View, add func(health.Condition)) {
 func (sv *surveyor) judgeVolumes(v *fsm.View, degraded map[uint64]Degradation, add func(health.Condition)) {
 	sv.leader.Limits(v, add)
 	j := &volumeJudge{v: v, places: sv.newPlaces(v), sessions: sv.sessions, recovery: sv.leader.Recovery(), shortages: map[string]bool{}}
-	j.gathering = slices.ContainsFunc(v.Servers(), func(s *fsmpb.Server) bool { return !s.Dropped && sv.sessions.MayComeBack(s.Id) })
+	j.gathering = isGathering(v, sv.sessions)
 	var found health.List
 	j.add = func(c health.Condition) { found = append(found, c) }
 	suspects := slices.Concat(slices.Collect(maps.Keys(degraded)), slices.Collect(v.IDs(fsm.Degraded)), slices.Collect(v.IDs(fsm.Held)))
