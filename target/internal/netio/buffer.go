@@ -40,7 +40,7 @@ var pools [maxClass + 1]sync.Pool
 
 // NewBuffer returns a buffer for n bytes of data. Its content is undefined.
 func NewBuffer(n int) *Buffer {
-	class := max(bits.Len(uint(max(n, 1)-1)), minClass)
+	class := classOf(n)
 	s, ok := pools[class].Get().(*Buffer)
 	if !ok {
 		s = &Buffer{b: make([]byte, Headroom+1<<class+Tailroom), class: class}
@@ -60,6 +60,6 @@ func (s *Buffer) Release() {
 }
 
 // BufferSize returns the size of a buffer for n bytes, as it is charged.
-func BufferSize(n int) int64 {
-	return 1 << max(bits.Len(uint(max(n, 1)-1)), minClass)
-}
+func BufferSize(n int) int64 { return 1 << classOf(n) }
+
+func classOf(n int) int { return max(bits.Len(uint(max(n, 1)-1)), minClass) }
