@@ -276,12 +276,13 @@ func (s *Server) Sessions(name string) (list []san.Session) {
 func (c *controller) describe() san.Session {
 	x := san.Session{Initiator: c.who.Name, ISID: [6]byte{4: byte(c.id >> 8), 5: byte(c.id)}, Address: c.adminQueue.conn.RemoteAddr().String(),
 		Portal: c.portal.String(), Account: c.who.User, Since: c.since}
-	if hidden := len(*c.namespaces.Load()) - len(c.activeIDs()); hidden > 0 {
+	active := c.activeIDs()
+	if hidden := len(*c.namespaces.Load()) - len(active); hidden > 0 {
 		x.Problem = fmt.Sprintf(`%d of its namespaces have other data now, and are hidden until it rescans ("nvme ns-rescan")`, hidden)
 	} else if g := c.subsystem.info.Unauthenticated(c.who); g != nil {
 		x.Problem = "the controller lacks the rights of host group " + g.Name + " because it has not authenticated with that group's account"
 	}
-	for _, id := range c.activeIDs() {
+	for _, id := range active {
 		x.Failure = cmp.Or(x.Failure, c.namespace(id).problem())
 	}
 	return x
