@@ -58,8 +58,8 @@ const secretHelp = `The password is a secret from "nvme gen-dhchap-key".`
 var nvmeDifferences = map[string]string{
 	"create":         "The default port is 4420, and GROUP is at most 63. On Linux, a host's NQN is in /etc/nvme/hostnqn.",
 	"lun-add":        "Namespace numbers start at 1.",
-	"lun-del":        "Connected hosts find a new namespace with the same number by themselves.",
-	"lun-unblock":    "Linux does not need it, because it removes the old device by itself.",
+	"lun-del":        "Connected hosts find a new namespace with the same number automatically.",
+	"lun-unblock":    "Linux does not need it, because it removes the old device automatically.",
 	"account-create": secretHelp,
 	"account-set":    secretHelp,
 }

@@ -32,7 +32,7 @@ func (s *Session) Command(lun int, cdb []byte, out []byte, room int) (tag uint32
 	return s.tag, s.send(h, out)
 }
 
-// NextCommandNumber returns the CmdSN for a caller that continues on the connection by itself.
+// NextCommandNumber returns the CmdSN for a caller that sends its own PDUs on the connection.
 func (s *Session) NextCommandNumber() uint32 { return s.cmdSN }
 
 // address sets the LUN, a new tag and the command number.

@@ -14,7 +14,7 @@ import (
 
 // The exchange uses the NULL Diffie-Hellman group. A real group would protect weak secrets from
 // eavesdroppers and provide a key for TLS, but these secrets are random and no TLS follows. The
-// host proves its identity first, so the controller answers no challenge of a stranger.
+// host proves its identity first, so the controller answers no unauthenticated client.
 
 // The messages, by their type and identifier.
 const (

@@ -13,7 +13,7 @@
 //
 //  1. The queue's reader parses as many PDUs as one system call brings.
 //  2. A command gets a buffer and its data. It is parked while it has to wait for memory, for its
-//     volume or for an earlier write, and the reader looks at it again when it is woken.
+//     volume or for an earlier write, and the reader checks it again when it is woken.
 //  3. The reader submits the commands that are ready in one batch.
 //  4. The goroutine that completes them sends the replies without blocking. If the socket is full,
 //     a new goroutine sends the rest.

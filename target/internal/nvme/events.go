@@ -145,7 +145,7 @@ func (e *events) takeNotice() []byte {
 	return le.AppendUint32(append(le.AppendUint64(nil, first.count), byte(first.kind), byte(len(e.notices)), 0, 0), first.id)
 }
 
-// noteReservation tells the host about another one's change. A gap in the count shows lost notices.
+// noteReservation reports another host's change to the host. A gap in the count shows lost notices.
 func (c *controller) noteReservation(n *namespace, kind reservation.Notice) {
 	c.srv.mu.Lock()
 	defer c.srv.mu.Unlock()

@@ -244,7 +244,7 @@ func (n *namespace) use(ctx context.Context, resumes bool) {
 }
 
 // serve returns when ctx ends or the volume is lost. Linux refuses a reintroduced namespace while a
-// path that is down keeps the old device, and does not look again by itself. So the namespace is
+// path that is down keeps the old device, and does not rescan automatically. So the namespace is
 // announced until the host uses it, and once more if that is on another path.
 func (n *namespace) serve(ctx context.Context, p *path) {
 	for backoff := retry.NewBackoff(firstReminder, maxReminder); ; {

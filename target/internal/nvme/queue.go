@@ -92,7 +92,7 @@ func (q *queue) end(err error) {
 	}
 }
 
-// abort ends a connection that has failed, and tells the host if that was its fault.
+// abort ends a connection that has failed, and notifies the host if that was its fault.
 func (q *queue) abort(err error) {
 	q.dead.Store(true)
 	if !errors.Is(err, io.EOF) && !errors.Is(err, net.ErrClosed) && !errors.Is(err, syscall.ECONNRESET) {
@@ -135,7 +135,7 @@ func (q *queue) stop() {
 	q.wake()
 }
 
-// wake makes the reader look at the parked commands.
+// wake makes the reader check the parked commands.
 func (q *queue) wake() {
 	q.woken.Store(true)
 	q.conn.SetReadDeadline(time.Unix(1, 0))

@@ -14,7 +14,7 @@ var (
 	ErrFull      = errors.New("too many registrations")
 )
 
-// Notice tells a registrant about another one's change. The numbers are those of NVMe.
+// Notice notifies a registrant of another one's change. The numbers are those of NVMe.
 type Notice byte
 
 // The notices.
@@ -29,7 +29,7 @@ const (
 type Change struct {
 	Next    State
 	Me      ID            // the sender
-	Notices map[ID]Notice // may include the sender, which is not to be told
+	Notices map[ID]Notice // may include the sender, which must not be notified
 }
 
 // NewChange begins a change of a state, which it leaves as it is.
@@ -61,7 +61,7 @@ func (c *Change) Unregister(id ID) {
 	}
 }
 
-// end ends the reservation, and tells those that it gave access to.
+// end ends the reservation, and notifies those that it gave access to.
 func (c *Change) end() {
 	if c.Next.Type >= WriteExclusiveRegistrants {
 		c.tell(ReservationReleased)

@@ -27,7 +27,7 @@ type Targets interface {
 // Target describes a target. Its slices are not changed after it was returned.
 type Target struct {
 	Name string // in lower case
-	// Spelling is the name that initiators are told, where some of them would change or refuse Name;
+	// Spelling is the name that is reported to initiators, where some would change or refuse Name;
 	// empty: Name.
 	Spelling string
 	// Unlisted hides the target from discovery. Initiators that know its name may log in.
@@ -58,7 +58,7 @@ type LUN struct {
 	Number    int    // 0 to 16383
 	Volume    string // in the catalog
 	BlockSize int    // 512 (also if 0) or 4096
-	// PhysicalBlock is the size that initiators are told to align to: 512 or 4096 bytes; 0: BlockSize.
+	// PhysicalBlock is the size that initiators should align to: 512 or 4096 bytes; 0: BlockSize.
 	PhysicalBlock int
 	ReadOnly      bool
 	// Removable: the medium can be ejected. Only for tests: hypervisors take such a disk for a floppy.
@@ -79,7 +79,7 @@ type LUN struct {
 type Portal struct {
 	Address string // IP:PORT, or IP for any port
 	Group   uint16 // 0: 1
-	Absent  bool   // no initiator can log in there now, so none is told of it
+	Absent  bool   // no initiator can log in there now, so it is not reported
 	Remote  bool   // it is on another host
 }
 
@@ -156,7 +156,7 @@ func (t *Target) validateAccounts() error {
 	return nil
 }
 
-// Spelled returns the target's name as initiators are told.
+// Spelled returns the target's name as it is reported to initiators.
 func (t *Target) Spelled() string { return cmp.Or(t.Spelling, t.Name) }
 
 // Allows reports whether an initiator of a name may log in.
