@@ -184,14 +184,17 @@ func (c *Console) begin(p *page, order action.Order) {
 	}
 }
 
-// follow leads to the result of a dialog, or else to its page.
+// follow redirects to the result of a dialog, or else to its page, which redirects there later.
 func (p *page) follow(s action.State) {
-	if !s.Succeeded() || s.Report {
-		p.redirect("/tasks/" + s.ID)
+	if !hasResultPage(s) {
+		p.redirect("/tasks/" + s.ID + "?follow")
 		return
 	}
 	p.redirect(s.Result())
 }
+
+// hasResultPage reports whether a dialog has succeeded, and another page shows its result.
+func hasResultPage(s action.State) bool { return s.Succeeded() && !s.Report }
 
 // download streams an action's result to the browser, as a file.
 func (c *Console) download(p *page, order action.Order) {

@@ -40,8 +40,11 @@ type backgroundData struct {
 func (c *Console) task(p *page) {
 	id := p.request.PathValue("id")
 	if dialog := c.dialogs.Find(p.User.Name, id); dialog != nil {
-		state := dialog.State()
-		p.show("tasks", "task", state.Title, state)
+		if state := dialog.State(); p.Query.Has("follow") && hasResultPage(state) {
+			p.redirect(state.Result())
+		} else {
+			p.show("tasks", "task", state.Title, state)
+		}
 		return
 	}
 	data, unknown := backgroundData{}, false

@@ -71,7 +71,6 @@ async function update(byUser) {
     if (number !== updates) return;
     if (answer.status === 401 || answer.redirected) return location.reload();
     const page = new DOMParser().parseFromString(text, 'text/html');
-    if ($('[data-continue]', page) && !$('[data-continue]')) return location.replace($('[data-continue]', page).getAttribute('href'));
     const selected = new Set(boxes().filter(box => box.checked).map(box => box.value));
     merge($('#shell'), $('#shell', page));
     for (const box of boxes()) box.checked = selected.has(box.value); // rows may have moved

@@ -86,6 +86,7 @@ func TestEverydayJobsInChromium(t *testing.T) {
 	o.rollBackLUN(east, o.serve(east))
 	token := o.pair(east, west)
 	o.mirror(east, west)
+	o.followTask(east)
 
 	for s, log := range map[*site]string{east: eastUp.Log(), west: westUp.Log()} {
 		logged, err := os.ReadFile(log)
@@ -162,6 +163,20 @@ func (o operator) backUpAndRestoreElsewhere(east, west *site) {
 	o.Click("Remove")
 	o.Fill("Repository password", hushed+browser.Enter)
 	o.done("removed repository offsite")
+}
+
+// followTask checks that the page of an action leads to its result, whether the action ends after
+// or before the page has loaded.
+func (o operator) followTask(s *site) {
+	s.command("create", "spare", "-s", "64M")
+	o.at(s, "/do/remove?volume=spare")
+	o.Click("Delete")
+	o.See("needs confirmation")
+	var address string
+	o.Run("fetch(location.href, {method: 'POST', body: new URLSearchParams('asked=1&answer=yes')}); return location.href", &address)
+	o.done("spare")
+	o.Open(address)
+	o.done("spare")
 }
 
 const (
