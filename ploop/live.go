@@ -82,9 +82,14 @@ func (t *Tree) DeleteLive(ctx context.Context, top *image.Disk, id descriptor.GU
 	next := t.Clone()
 	next.Remove(id)
 	next.Find(descriptor.Top).File = s.File
-	open := func(write bool) (*image.Disk, error) { return t.open(id, write) }
+	hasReader := false
+	open := func(write bool) (*image.Disk, error) {
+		d, err := t.open(id, write)
+		hasReader = hasReader || write && errors.Is(err, image.ErrBusy)
+		return d, err
+	}
 	err := top.Drain(ctx, open, func() error { return t.save(next) })
-	if errors.Is(err, image.ErrBusy) { // somebody reads the snapshot: nothing has changed
+	if hasReader { // after any other failure, the snapshot may have data of the top
 		back := t.Clone()
 		back.Find(id).Temporary, back.Find(id).RawSize = s.Temporary, s.RawSize
 		return errors.Join(err, t.save(back))
