@@ -30,8 +30,10 @@ func named(name string, err error) error {
 	switch number := files.Errno(err); number {
 	case 0:
 		return nil
-	case syscall.EBUSY, syscall.ETIMEDOUT:
+	case syscall.EBUSY:
 		return fmt.Errorf("%s: %w: %w", name, image.ErrBusy, err)
+	case syscall.ETIMEDOUT:
+		return fmt.Errorf("%s: %w, or the cluster is not responding: %w", name, image.ErrBusy, err)
 	case syscall.ENOENT, syscall.EEXIST:
 		return &fs.PathError{Op: "open", Path: name, Err: number}
 	}
