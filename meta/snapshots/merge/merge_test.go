@@ -236,10 +236,17 @@ func TestReplicasMadeMeanwhileCount(t *testing.T) {
 		c.Config("mds.wd.offline_tout", "20s")
 		c.snapshots(c.v, 1)
 		c.s[1].Stop()
+		// Without a slow server, the merge could end between the drop of a replica and its rebuild.
+		c.s[0].Hook(func(cmd *metapb.Command) error {
+			if cmd.GetMerge() != nil {
+				time.Sleep(27 * time.Second)
+			}
+			return nil
+		})
 		c.delete(t, c.v, 1)
 		c.Before = func(cmd *fsmpb.Command) {
 			if cmd.GetMerged() != nil && merges(c.s[3]) == 0 {
-				t.Error("the layer leaves the list before the new replica's server was told")
+				t.Error("the layer was removed before the new replica's server got the order")
 			}
 		}
 		c.Within(5*time.Minute, "the layer is gone", c.has(c.v, 2))
