@@ -186,15 +186,12 @@ func (c *Console) begin(p *page, order action.Order) {
 
 // follow redirects to the result of a dialog, or else to its page, which redirects there later.
 func (p *page) follow(s action.State) {
-	if !hasResultPage(s) {
+	if !s.HasResultPage() {
 		p.redirect("/tasks/" + s.ID + "?follow")
 		return
 	}
 	p.redirect(s.Result())
 }
-
-// hasResultPage reports whether a dialog has succeeded, and another page shows its result.
-func hasResultPage(s action.State) bool { return s.Succeeded() && !s.Report }
 
 // download streams an action's result to the browser, as a file.
 func (c *Console) download(p *page, order action.Order) {

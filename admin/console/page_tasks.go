@@ -40,7 +40,7 @@ type backgroundData struct {
 func (c *Console) task(p *page) {
 	id := p.request.PathValue("id")
 	if dialog := c.dialogs.Find(p.User.Name, id); dialog != nil {
-		if state := dialog.State(); p.Query.Has("follow") && hasResultPage(state) {
+		if state := dialog.State(); p.Query.Has("follow") && state.HasResultPage() {
 			p.redirect(state.Result())
 		} else {
 			p.show("tasks", "task", state.Title, state)

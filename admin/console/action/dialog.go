@@ -79,12 +79,15 @@ func (s State) Running() bool { return s.Ended.IsZero() }
 // Succeeded tells whether the dialog has done what it was asked.
 func (s State) Succeeded() bool { return !s.Running() && s.Code == "" }
 
+// HasResultPage reports whether the dialog has succeeded, and another page shows its result.
+func (s State) HasResultPage() bool { return s.Succeeded() && !s.Report }
+
 // Result returns the address of the page to go on with. After a success, that page says so.
 func (s State) Result() string {
 	switch {
 	case s.Task != "":
 		return "/tasks/" + s.Task
-	case !s.Succeeded() || s.Report:
+	case !s.HasResultPage():
 		return s.Next
 	case strings.Contains(s.Next, "?"):
 		return s.Next + "&done=" + s.ID
