@@ -17,7 +17,7 @@ import (
 
 // releasedLevel is the level of the last release. After a release, raise it and run the tests with
 // -update.
-const releasedLevel = 14
+const releasedLevel = 15
 
 var commandType = (&fsmpb.Command{}).ProtoReflect().Descriptor()
 

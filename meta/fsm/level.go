@@ -25,7 +25,7 @@ import (
 const (
 	// Level is that of the newest commands, and fields of commands, that this version knows. It rises
 	// with the first of them in each released version.
-	Level = 15
+	Level = 16
 	// FirstLevel is the lowest level of a cluster or a member: that of the first release.
 	FirstLevel = 7
 	// requestLevel: the state remembers the results of calls (Command.request, Reply).
