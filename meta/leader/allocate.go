@@ -189,8 +189,13 @@ func (l *Leader) awaitsServersIn(v *fsm.View) bool {
 func (a *allocation) pick() map[uint32][]uint32 {
 	set := a.leader.Settings()
 	all, reserve := a.leader.sessions.Candidates(set)
-	all, unreachable := a.leader.sessions.Paths.Broken(a.file.Node.Holder.GetId()).Split(all)
-	all, domain := allocationCandidates(all, slices.Concat(reserve, unreachable), a.file.Policy, set.StrictFailureDomain)
+	broken := a.leader.sessions.Paths.Broken(a.file.Node.Holder.GetId())
+	all, unreachable := broken.Split(all)
+	reserve, unreachableReserve := broken.Split(reserve)
+	all, domain := allocationCandidates(all, reserve, a.failed, a.file.Policy, set.StrictFailureDomain)
+	if placement.Places(all, domain) < int(a.file.Policy.Min) {
+		all = slices.Concat(all, unreachable, unreachableReserve)
+	}
 	all = slices.DeleteFunc(all, func(c placement.Candidate) bool { return a.failed[c.Server] })
 	a.places, a.domain = max(a.places, placement.Places(all, domain)), domain
 	for _, c := range all {
@@ -223,9 +228,11 @@ func (a *allocation) fullServers(all []placement.Candidate) (full []placement.Ca
 	return full
 }
 
-// allocationCandidates adds the reserve if the minimum of replicas needs it.
-func allocationCandidates(all, reserve []placement.Candidate, p fsm.Policy, strict bool) (_ []placement.Candidate, domain string) {
-	if _, domain = placement.Replicas(all, p, strict); placement.Places(all, domain) < int(p.Min) {
+// allocationCandidates adds the reserve if the minimum of replicas needs it, because the other
+// servers are too few, are full, or have failed.
+func allocationCandidates(all, reserve []placement.Candidate, failed map[uint32]bool, p fsm.Policy, strict bool) (_ []placement.Candidate, domain string) {
+	usable := slices.DeleteFunc(slices.Clone(all), func(c placement.Candidate) bool { return c.Free == 0 || failed[c.Server] })
+	if _, domain = placement.Replicas(all, p, strict); placement.Places(usable, domain) < int(p.Min) {
 		all = append(all, reserve...)
 	}
 	return all, domain

@@ -32,7 +32,7 @@ func (l *Leader) placeable(v *fsm.View, set config.Settings, in *metapb.Placemen
 		}
 	}
 	fleet := l.sessions.Fleet(v, set).For(balance.Client)
-	servers, domain := allocationCandidates(fleet.Candidates(), fleet.Reserve(), policy, set.StrictFailureDomain)
+	servers, domain := allocationCandidates(fleet.Candidates(), fleet.Reserve(), nil, policy, set.StrictFailureDomain)
 	obstacle := placementObstacle(servers, domain, policy.Min, review.SpaceAdvice(v))
 	if obstacle != "" && l.awaitsServersIn(v) {
 		return nil, fmt.Errorf("some chunk servers have not reported to the new leader: %w", ErrNotYet)

@@ -118,7 +118,7 @@ func (s *process) beat(p *pipe) {
 	quiet, used := s.quiet, ReplicaBytes*uint64(len(s.replicas))
 	b := &metapb.Heartbeat{SpaceTotal: 1 << 41, SpaceFree: max(s.free, used) - used, SpaceUsed: used, Replicas: uint64(len(s.replicas)), FileSystem: s.disk,
 		Writes: s.generation.GetWrites(), Beats: s.generation.GetBeats(), Changed: s.generation.GetChanged(), DiskErrors: s.diskErrors,
-		Activity: s.activity}
+		Activity: s.activity, Starved: s.starved}
 	s.mu.Unlock()
 	if !quiet {
 		s.say(p, &metapb.FromServer{Message: &metapb.FromServer_Heartbeat{Heartbeat: b}})

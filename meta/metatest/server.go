@@ -47,6 +47,7 @@ type Server struct {
 	replicas    map[fsm.ChunkKey]Replica
 	diskErrors  uint64
 	activity    *metapb.Activity
+	starved     []*metapb.ChunkAt
 	free        uint64 // without the space of its replicas
 	disk        uint64
 	refused     string
@@ -178,6 +179,16 @@ func (s *Server) SetFree(bytes uint64) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.free = bytes
+}
+
+// SetStarved sets the chunks in which the next heartbeats report writes refused for lack of space.
+func (s *Server) SetStarved(chunks ...fsm.ChunkKey) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.starved = nil
+	for _, k := range chunks {
+		s.starved = append(s.starved, &metapb.ChunkAt{File: k.File, Index: k.Index})
+	}
 }
 
 // SetActivity sets the load for the next heartbeats.

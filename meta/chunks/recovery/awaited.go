@@ -106,7 +106,20 @@ func (p *planner) scanAwaited() {
 		var c fsm.Chunk
 		if f := p.file(k.File); f != nil && len(p.active) < 3*maxActive && p.view.Chunk(k, &c) && urgent(&c, f) {
 			p.hurried[k] = true
-			p.chunk(k)
+			p.hurry(k)
 		}
+	}
+}
+
+// hurry plans the rebuild of a chunk that writes are waiting for. If only paused servers can take
+// it, they are tried in turn, because nothing else would show that their fault has ended.
+func (p *planner) hurry(k fsm.ChunkKey) {
+	p.chunk(k)
+	for _, server := range p.pauses.mayEndEarly(k, slices.Concat(p.candidates, p.fleet.Reserve())) {
+		if p.active[k] != nil {
+			return
+		}
+		p.pauses.end(k, server)
+		p.chunk(k)
 	}
 }

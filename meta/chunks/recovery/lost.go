@@ -30,6 +30,7 @@ func (e *Engine) replaceLost(ctx context.Context) error {
 
 // findLost searches the chunks that still have members on servers which were dropped by force.
 func (p *planner) findLost(v *fsm.View) {
+	p.candidates = append(p.candidates, p.fleet.Reserve()...) // clients wait, whichever servers are held down
 	for _, server := range droppedServers(v) {
 		v.Replicas(server, func(b *fsm.Block) bool {
 			return b.Each(func(index uint32) bool {

@@ -2,10 +2,13 @@ package recovery
 
 import (
 	"maps"
+	"slices"
 	"sync"
 	"time"
 
 	"pstorage/internal/retry"
+	"pstorage/meta/chunks/placement"
+	"pstorage/meta/chunks/sessions"
 	"pstorage/meta/fsm"
 )
 
@@ -21,8 +24,10 @@ const (
 )
 
 // pauses keep recovery off a server as the target of a chunk whose rebuild has failed there, or,
-// under server 0, off the chunk altogether.
+// under server 0, off the chunk altogether. A server's pauses end when it restarts.
 type pauses struct {
+	sessions *sessions.Registry
+
 	mu  sync.Mutex
 	all map[pauseKey]pause
 }
@@ -45,14 +50,43 @@ const (
 // pause has the end of a pause, or, if that is in the past, the time when the chunk was rebuilt
 // there. wait is the length that the next failure doubles.
 type pause struct {
-	until time.Time
-	wait  time.Duration
+	until   time.Time
+	wait    time.Duration
+	process uint64 // the server's incarnation; 0 if it was down
 }
 
 func (p *pauses) get(k fsm.ChunkKey, server uint32) pause {
 	p.mu.Lock()
-	defer p.mu.Unlock()
-	return p.all[pauseKey{chunk: k, server: server}]
+	known := p.all[pauseKey{chunk: k, server: server}]
+	p.mu.Unlock()
+	if known.until.IsZero() || known.process != p.process(server) {
+		return pause{}
+	}
+	return known
+}
+
+func (p *pauses) process(server uint32) uint64 {
+	if s := p.sessions.Attached(server); s != nil {
+		return s.Incarnation
+	}
+	return 0
+}
+
+// mayEndEarly returns the servers that have been paused as targets of a chunk for at least
+// firstPause, in the order in which they failed.
+func (p *pauses) mayEndEarly(k fsm.ChunkKey, candidates []placement.Candidate) (servers []uint32) {
+	for _, c := range candidates {
+		if p.on(k, c.Server) && time.Since(p.lastTried(k, c.Server, asTarget)) >= firstPause {
+			servers = append(servers, c.Server)
+		}
+	}
+	slices.SortFunc(servers, func(a, b uint32) int { return p.lastTried(k, a, asTarget).Compare(p.lastTried(k, b, asTarget)) })
+	return servers
+}
+
+// end ends a pause early. The next failure still doubles it.
+func (p *pauses) end(k fsm.ChunkKey, server uint32) {
+	p.note(pauseKey{chunk: k, server: server}, 0, p.get(k, server).wait)
 }
 
 // on tells whether a server is paused as the target of a chunk; server 0: the chunk.
@@ -72,7 +106,7 @@ func (p *pauses) rebuilt(k fsm.ChunkKey, server uint32) {
 	p.mu.Lock()
 	delete(p.all, pauseKey{chunk: k})
 	p.mu.Unlock()
-	p.note(pauseKey{chunk: k, server: server}, 0, p.get(k, server).wait)
+	p.end(k, server)
 }
 
 // relapsed notes that a replica has failed. If it was rebuilt lately, the server is paused as a
@@ -111,10 +145,11 @@ func (p *pauses) lastTried(k fsm.ChunkKey, server uint32, r role) time.Time {
 }
 
 func (p *pauses) note(k pauseKey, some, wait time.Duration) {
+	process := p.process(k.server)
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if _, known := p.all[k]; known || len(p.all) < maxPauses {
-		p.all[k] = pause{until: time.Now().Add(some), wait: wait}
+		p.all[k] = pause{until: time.Now().Add(some), wait: wait, process: process}
 	}
 }
 

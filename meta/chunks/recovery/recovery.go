@@ -207,7 +207,7 @@ type Engine struct {
 // New returns an engine that does nothing before Run.
 func New(l Leader, s *sessions.Registry, log *slog.Logger) *Engine {
 	e := &Engine{leader: l, sessions: s, log: log, metrics: newMetrics(), kicked: make(chan struct{}, 1), done: make(chan struct{}),
-		workload: newWorkload(), awaited: newAwaited(), waits: map[fsm.ChunkKey]uint64{}, pauses: pauses{all: map[pauseKey]pause{}},
+		workload: newWorkload(), awaited: newAwaited(), waits: map[fsm.ChunkKey]uint64{}, pauses: pauses{sessions: s, all: map[pauseKey]pause{}},
 		sweepNow: make(chan struct{}, 1), moves: newMoves(), unmissed: map[uint32]bool{}, meter: meter{began: time.Now()},
 		setbacks: setbacks{files: map[uint64]*failingChunk{}}}
 	e.survivors, e.surplus = survivors{newChecks(maxSurvivorChecks, log, e.Kick), s}, newChecks(2*maxMoves, log, e.Kick)

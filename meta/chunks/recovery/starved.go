@@ -36,8 +36,10 @@ func (m *mover) relieve(k fsm.ChunkKey, c *fsm.Chunk, f *fsm.File, want placemen
 	if len(full) == 0 {
 		return false
 	}
-	if m.active[k] == nil && len(m.active) < 2*maxActive {
-		m.moveOneOf(full, k, c, f, want)
+	for _, candidates := range m.refuges(full) {
+		if m.active[k] == nil && len(m.active) < 2*maxActive {
+			m.moveOneOf(full, k, c, f, want, candidates)
+		}
 	}
 	a := m.active[k]
 	if a != nil {
@@ -46,9 +48,18 @@ func (m *mover) relieve(k fsm.ChunkKey, c *fsm.Chunk, f *fsm.File, want placemen
 	return a != nil
 }
 
+// refuges returns the sets of candidates to try in turn. A server that is held down is better than
+// a full one, but not than a straggler.
+func (m *mover) refuges(from []uint32) [][]placement.Candidate {
+	if slices.ContainsFunc(from, func(s uint32) bool { return m.fleet.Admit(s, balance.Urgent, 0) == balance.Fits }) {
+		return [][]placement.Candidate{m.candidates}
+	}
+	return [][]placement.Candidate{m.candidates, m.fleet.Reserve()}
+}
+
 // moveOneOf begins to move the first of these replicas for which there is a place.
-func (m *mover) moveOneOf(full []uint32, k fsm.ChunkKey, c *fsm.Chunk, f *fsm.File, want placement.Want) {
-	reachable, _ := m.brokenPaths(k.File).Split(m.candidates)
+func (m *mover) moveOneOf(full []uint32, k fsm.ChunkKey, c *fsm.Chunk, f *fsm.File, want placement.Want, all []placement.Candidate) {
+	reachable, _ := m.brokenPaths(k.File).Split(all)
 	candidates := slices.DeleteFunc(slices.Clone(reachable), func(n placement.Candidate) bool {
 		fits := m.fleet.Admit(n.Server, balance.Urgent, f.Policy.ChunkSize) == balance.Fits
 		return !fits || c.Member(n.Server) || !m.mayOverwrite(k, c, n.Server) || !m.accepts(n, k, 2*maxPerTarget)

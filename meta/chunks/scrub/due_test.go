@@ -76,3 +76,14 @@ func TestAMemberWhoseRepairCannotRunGetsTimeToRecover(t *testing.T) {
 		}
 	})
 }
+
+func TestARepairIsRepeatedWheneverAServerReturns(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		e, m := &Engine{failed: failures{}}, &repairJob{server: 1}
+		e.failed.set(m, failure{at: time.Now(), left: 1, away: 1})
+		time.Sleep(2 * losePause)
+		if !e.isDue(m) || m.lose {
+			t.Errorf("the repair is not due, or gives up blocks: %+v", m)
+		}
+	})
+}

@@ -108,7 +108,7 @@ func (e *Engine) isDue(m *repairJob) bool {
 	since := time.Since(f.at)
 	m.left = f.left
 	switch {
-	case since < losePause && len(m.away) < f.away:
+	case len(m.away) < f.away:
 		return true // a server has come back, and may have the blocks
 	case f.left == 0: // the repair could not run, as on a disk that fails writes; the chunk may be offline
 		return since >= losePause
@@ -117,11 +117,11 @@ func (e *Engine) isDue(m *repairJob) bool {
 	case f.version != m.version:
 		return true // the members have changed since
 	case slices.ContainsFunc(m.beside, func(id uint32) bool { return !e.failed[m.key][id].hadTurn() }):
-		return len(m.away) < f.away || since >= repairPause // another member has not had its turn
+		return since >= repairPause // another member has not had its turn
 	}
 	m.lose = len(m.away)+f.away == 0 || e.leader.LeftOut().Has(rules.R10lost) // no server was away at the last repair, nor is one now: all were asked
 	m.sole = m.lose && len(m.others) > 0
-	return m.lose || len(m.away) < f.away || since >= repairPause // a server has come back
+	return m.lose || since >= repairPause
 }
 
 // makeSole drops the other members in sync, in which the same blocks are bad. They are asked for

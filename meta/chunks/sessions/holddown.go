@@ -74,7 +74,7 @@ func (r *Registry) holdDown(server uint32, client string, straggler bool) {
 	}
 	h := r.holds.servers[server]
 	switch {
-	case h == nil || h.forgotten(now):
+	case h == nil || h.forgotten(now) || h.process != s.Incarnation:
 		h = &HoldDown{Since: now}
 		r.holds.servers[server] = h
 	case now.Before(h.Until) && (h.straggler || !straggler): // another complaint of the same incident
