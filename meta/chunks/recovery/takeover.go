@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"pstorage/internal/retry"
+	"pstorage/meta/chunks/sessions"
 	"pstorage/meta/fsm"
 	"pstorage/meta/fsm/fsmpb"
 )
@@ -19,7 +20,7 @@ const (
 	// happened.
 	takeOverGrace = 10 * time.Second
 	// maxTakeOvers is how many files are taken over at a time, takeOverLimit how long one may take.
-	maxTakeOvers  = 4
+	maxTakeOvers  = 16
 	takeOverLimit = 2 * time.Minute
 	// firstRetry is the pause after a file could not be taken over. It is doubled each time, up to
 	// lastRetry, or up to lastLook while the file is not ready.
@@ -48,6 +49,8 @@ type succession struct {
 	workload // a copy for the current search, which hides that of the engine
 
 	files map[uint64]*abandoned
+	queue []*fsm.File                // as the last search found them
+	up    map[*sessions.Session]bool // at the last search
 	busy  int
 	ended chan ending
 }
@@ -67,17 +70,83 @@ func (e *Engine) takeOverLoop(ctx context.Context) {
 		case <-ctx.Done():
 			return
 		case <-timer.C:
-			s.begin(ctx)
+			s.endPauses()
+			s.look(s.search)
 		case end := <-s.ended:
 			s.end(end)
+		}
+		if len(s.queue) > 0 && s.busy < maxTakeOvers {
+			s.workload = s.copyWorkload()
+			s.look(func(v *fsm.View) { s.begin(ctx, v) })
 		}
 	}
 }
 
-// begin takes over the files that are due.
-func (s *succession) begin(ctx context.Context) {
-	for _, f := range s.due() {
-		s.files[f.ID].busy = true
+func (s *succession) look(scan func(*fsm.View)) {
+	if err := s.leader.View(func(v *fsm.View) error { scan(v); return nil }); err != nil {
+		s.log.Warn("recovery", "step", "scan for abandoned files", "error", err)
+	}
+}
+
+// endPauses makes all files due if a server has returned, because they may have failed for lack of
+// that server.
+func (s *succession) endPauses() {
+	before := s.up
+	s.up = map[*sessions.Session]bool{}
+	returned := false
+	for _, session := range s.sessions.Up() {
+		s.up[session] = true
+		returned = returned || !before[session]
+	}
+	if returned {
+		for _, a := range s.files {
+			a.next = time.Time{}
+		}
+	}
+}
+
+// search queues the files that are due. Those that a rebuild or a move waits for come first.
+func (s *succession) search(v *fsm.View) {
+	gone := s.leader.Settings().TakeOverAfter
+	left := maps.Clone(s.files)
+	maps.DeleteFunc(left, func(_ uint64, a *abandoned) bool { return !a.busy })
+	var first, rest []*fsm.File
+	v.Each(fsm.Held, func(id uint64, n *fsmpb.Node) bool {
+		a := s.note(id, n)
+		if a == nil {
+			return true
+		}
+		left[id] = a
+		switch f := ripe(v, id, a); {
+		case f == nil:
+		case isWaitedFor(v, f):
+			first = append(first, f)
+		case time.Since(a.since) >= gone || s.hasEnded(f.Node.Holder):
+			rest = append(rest, f)
+		}
+		return true
+	})
+	s.files, s.queue = left, append(first, rest...)
+}
+
+func (s *succession) hasEnded(h *fsmpb.Holder) bool {
+	return s.leader.Daemons().Ended(h.GetId(), h.GetIncarnation(), h.GetHost())
+}
+
+// begin takes over as many queued files as it may. A file that is not ready is paused.
+func (s *succession) begin(ctx context.Context, v *fsm.View) {
+	for ; len(s.queue) > 0 && s.busy < maxTakeOvers; s.queue = s.queue[1:] {
+		queued := s.queue[0]
+		f, err := v.File(queued.ID)
+		if err != nil || f.Node.Epoch != queued.Node.Epoch || s.note(f.ID, f.Node) == nil { // a client has had it since
+			continue
+		}
+		a := s.files[f.ID]
+		if !s.ready(v, f.ID, f.Node.Epoch) {
+			a.retry(lastLook)
+			continue
+		}
+		a.busy = true
 		s.busy++
 		s.log.Info("taking over an abandoned file", "file", f.ID, "path", f.Path, "epoch", f.Node.Epoch)
 		s.work.Go(func() {
@@ -86,32 +155,6 @@ func (s *succession) begin(ctx context.Context) {
 			s.ended <- ending{f.ID, s.leader.TakeOver(ctx, f)}
 		})
 	}
-}
-
-// due searches the held and the unclean files for those to take over now.
-func (s *succession) due() (list []*fsm.File) {
-	set := s.leader.Settings()
-	s.workload = s.copyWorkload()
-	err := s.leader.View(func(v *fsm.View) error {
-		left := maps.Clone(s.files)
-		maps.DeleteFunc(left, func(_ uint64, a *abandoned) bool { return !a.busy })
-		v.Each(fsm.Held, func(id uint64, n *fsmpb.Node) bool {
-			if a := s.note(id, n); a != nil {
-				left[id] = a
-				if f := s.ripens(v, id, a, set.TakeOverAfter); f != nil && len(list) < maxTakeOvers-s.busy {
-					list = append(list, f)
-				}
-			}
-			return true
-		})
-		s.files = left
-		return nil
-	})
-	if err != nil {
-		s.log.Warn("recovery", "step", "scan for abandoned files", "error", err)
-		return nil
-	}
-	return list
 }
 
 // note remembers since when a file has been abandoned; nil: it is not.
@@ -129,22 +172,13 @@ func (s *succession) note(id uint64, n *fsmpb.Node) *abandoned {
 	return a
 }
 
-// ripens returns the file if it can be taken over now. If it is not ready, recovery looks at it
-// again after a pause.
-func (s *succession) ripens(v *fsm.View, id uint64, a *abandoned, gone time.Duration) *fsm.File {
-	left := time.Since(a.since)
-	if a.busy || left < takeOverGrace || time.Now().Before(a.next) {
+// ripe returns the file if its grace and its pause are over, and a takeover has something to do.
+func ripe(v *fsm.View, id uint64, a *abandoned) *fsm.File {
+	if a.busy || time.Since(a.since) < takeOverGrace || time.Now().Before(a.next) {
 		return nil
 	}
 	f, err := v.File(id)
 	if err != nil || f.Counts.Chunks == 0 && !f.Node.Removed && f.Node.Holder == nil { // nothing to reconcile or to release
-		return nil
-	}
-	if h := f.Node.Holder; left < gone && !isWaitedFor(v, f) && !s.leader.Daemons().Ended(h.GetId(), h.GetIncarnation(), h.GetHost()) {
-		return nil
-	}
-	if !s.ready(v, id, f.Node.Epoch) {
-		a.retry(lastLook)
 		return nil
 	}
 	return f

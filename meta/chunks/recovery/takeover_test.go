@@ -360,3 +360,60 @@ func TestAChunkThatWaitsForAServerKeepsNoFileFromBeingTakenOver(t *testing.T) {
 		c.Never(effort.Watch(t, 20*time.Minute), "taken over again for nothing", func() bool { return s.tries.Load() > tries })
 	})
 }
+
+func TestATakeoverThatKeptFailingIsRetriedWhenAServerReturns(t *testing.T) {
+	var repaired atomic.Bool
+	s := successor{busy: func(context.Context, metapb.MetaClient, *metatest.Volume) error {
+		if repaired.Load() {
+			return nil
+		}
+		return errors.New("unreachable")
+	}}
+	abandon(t, &s, func(t *testing.T, c *scene) {
+		c.Within(3*time.Minute, "a long pause begins", func() bool { return s.tries.Load() == 5 })
+		repaired.Store(true)
+		c.s[1].Stop()
+		c.s[1].Start()
+		c.Within(7*time.Second, "taken over", func() bool { return c.file(t).Clean })
+	})
+}
+
+// The last file is degraded, so its rebuild waits for the takeover.
+func TestTheFilesOfADeadHostAreTakenOverWithoutPauses(t *testing.T) {
+	const files, each = 200, 200 * time.Millisecond
+	var first, last, degraded atomic.Int64
+	var done atomic.Int32
+	s := successor{busy: func(context.Context, metapb.MetaClient, *metatest.Volume) error {
+		first.CompareAndSwap(0, time.Now().UnixNano())
+		time.Sleep(each)
+		last.Store(time.Now().UnixNano())
+		done.Add(1)
+		return nil
+	}}
+	synctest.Test(t, func(t *testing.T) {
+		c := &scene{Cluster: metatest.New(t)}
+		defer c.Close()
+		c.TakeOver = func(ctx context.Context, meta metapb.MetaClient, as *metapb.Client, f *metapb.FileInfo) error {
+			if f.Path == otherFile(files-1) {
+				degraded.Store(time.Now().UnixNano())
+			}
+			return s.takeOver(ctx, meta, as, f)
+		}
+		c.Lead()
+		c.add(3)
+		c.Config("mds.wd.takeover_tout", "10s")
+		for i := range files {
+			c.Create(otherFile(i), 3, 2)
+			c.v = c.Client('a', 1).Open(otherFile(i))
+			c.v.Allocate(1)
+		}
+		c.drop(t, 2)
+		c.Within(time.Hour, "all are taken over", func() bool { return done.Load() == files })
+		if took := time.Duration(last.Load() - first.Load()); took > files*each/10 {
+			t.Errorf("%d takeovers took %v", files, took)
+		}
+		if waited := time.Duration(degraded.Load() - first.Load()); waited > each {
+			t.Errorf("the degraded file waited for %v", waited)
+		}
+	})
+}
