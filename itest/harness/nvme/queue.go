@@ -4,6 +4,7 @@ package nvme
 
 import (
 	"bufio"
+	"cmp"
 	"encoding/binary"
 	"errors"
 	"fmt"
@@ -20,7 +21,6 @@ const (
 	pduH2CData, pduC2HData, pduR2T                     = 6, 7, 9
 
 	inCapsule = 16 << 10
-	maxData   = 128 << 10
 )
 
 // ErrTerminated means that the controller has reported a fatal transport error.
@@ -29,6 +29,10 @@ var ErrTerminated = errors.New("terminated by the controller")
 // Queue is a connection. Only one goroutine may use it.
 type Queue struct {
 	net.Conn
+	// MaxData is the most data that the host sends in a PDU. With 0, it answers each R2T with one PDU,
+	// as Linux does before 5.17.
+	MaxData int
+
 	in      *bufio.Reader
 	digests bool
 	lastID  uint16
@@ -175,9 +179,11 @@ func (q *Queue) Receive() error {
 }
 
 func (q *Queue) sendData(r2t, data []byte) error {
-	for at := 0; at < len(data); at += maxData {
-		piece, header := data[at:min(len(data), at+maxData)], append([]byte{pduH2CData, 7: 0}, r2t[8:]...)
-		le.PutUint32(header[12:], uint32(at))
+	at, length := le.Uint32(r2t[12:]), le.Uint32(r2t[16:])
+	for piece := range slices.Chunk(data[at:at+length], cmp.Or(q.MaxData, int(length))) {
+		header := append([]byte{pduH2CData, 7: 0}, r2t[8:]...)
+		le.PutUint32(header[12:], at)
+		at += uint32(len(piece))
 		le.PutUint32(header[16:], uint32(len(piece)))
 		if _, err := q.Write(q.pdu(header, piece)); err != nil {
 			return err

@@ -38,10 +38,11 @@ const (
 	initHeader    = 128
 
 	maxInCapsule = 16 << 10
-	maxH2CData   = 128 << 10
 	// transferShift gives the longest transfer of a command as a power of two, in pages of 4 KiB.
 	transferShift = 8
 	maxTransfer   = 4096 << transferShift
+	// maxH2CData covers a whole R2T, which Linux before 5.17 answers with one PDU whatever the limit.
+	maxH2CData = maxTransfer
 )
 
 // Fatal error statuses of the transport.
@@ -83,6 +84,7 @@ var errTerminated = errors.New("the host reported a fatal transport error")
 type pdu struct {
 	header, data []byte
 	damaged      bool // the data does not match its digest
+	following    int  // bytes of data of an H2CData, which may not fit into the receive buffer
 }
 
 // format is what host and controller have agreed on. The zero value applies to the ICReq.
@@ -95,7 +97,8 @@ func (f format) flags() byte {
 	return byte(f.headerDigest/netio.DigestSize*flagHeaderDigest | f.dataDigest/netio.DigestSize*flagDataDigest)
 }
 
-// parse returns the first PDU and its size, which is 0 while it is incomplete.
+// parse returns the first PDU and its size, which is 0 while it is incomplete. An H2CData ends
+// before its data.
 func (f format) parse(b []byte) (p pdu, size int, err error) {
 	if len(b) < commonHeader {
 		return p, 0, nil
@@ -124,6 +127,9 @@ func (f format) parse(b []byte) (p pdu, size int, err error) {
 		return p, 0, fatalf(fatalLimit, 0, "PDU has %d bytes of data, but the limit is %d", end-start, maxData)
 	case (b[1]^f.flags())&flagDataDigest != 0:
 		return p, 0, fatalf(fatalField, 1, "the PDU's data digest differs from the agreement")
+	case b[0] == pduH2CData && int64(len(b)) >= start:
+		p.following = int(end - start)
+		return p, int(start), nil
 	case int64(len(b)) < total:
 		return p, 0, nil
 	default:

@@ -2,6 +2,8 @@ package nvme
 
 import (
 	"io"
+	"math/rand/v2"
+	"net"
 	"slices"
 	"testing"
 	"testing/synctest"
@@ -45,6 +47,52 @@ func TestDamagedDataIsNotWritten(t *testing.T) {
 		must(t, err)
 		expect(t, c.IO.Wait(write), host.DamagedData)
 		expectData(t, c.IO, 0, filled(0, 512))
+	})
+}
+
+// faultyConn sends in pieces, of which the last is a single byte. It can change a byte of each PDU.
+type faultyConn struct {
+	net.Conn
+	damaged int // the offset; 0: none
+}
+
+func (c faultyConn) Write(b []byte) (int, error) {
+	if c.damaged > 0 && c.damaged < len(b) {
+		b[c.damaged]++
+	}
+	for _, piece := range [][]byte{b[:10], b[10 : len(b)-1], b[len(b)-1:]} {
+		if _, err := c.Conn.Write(piece); err != nil {
+			return 0, err
+		}
+	}
+	return len(b), nil
+}
+
+func TestRequestedDataMayComeInPDUsOfAnySize(t *testing.T) {
+	data, random := make([]byte, maxTransfer), rand.NewChaCha8([32]byte{})
+	for _, digests := range []bool{false, true} {
+		inLab(t, func(t *testing.T, l *lab) {
+			c, err := l.try(host.Options{Host: hostA, Digests: digests})
+			must(t, err)
+			c.IO.Conn = faultyConn{Conn: c.IO.Conn}
+			for _, c.IO.MaxData = range []int{0, 5000, 128 << 10, 600 << 10} {
+				random.Read(data)
+				must(t, c.IO.Do(host.Write(1, 0, data)))
+				expectData(t, c.IO, 0, data)
+			}
+		})
+	}
+}
+
+func TestDamagedDataInALargePDUIsNotWritten(t *testing.T) {
+	inLab(t, func(t *testing.T, l *lab) {
+		c, err := l.try(host.Options{Host: hostA, Digests: true})
+		must(t, err)
+		c.IO.Conn = faultyConn{c.IO.Conn, 500 << 10}
+		for _, c.IO.MaxData = range []int{0, 600 << 10} {
+			expect(t, c.IO.Do(host.Write(1, 0, filled(1, maxTransfer))), host.DamagedData)
+			expectData(t, c.IO, 0, filled(0, maxTransfer))
+		}
 	})
 }
 

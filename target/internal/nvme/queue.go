@@ -50,6 +50,7 @@ type queue struct {
 	handshake handshake
 	fusing    *command            // the first of a fused pair, until the second arrives
 	awaited   map[uint16]*command // whose data is requested, by tag
+	incoming  incoming
 	parked    []*command
 	batch     batch
 	retry     *time.Timer // wakes the reader for commands whose volume is not ready
@@ -179,10 +180,7 @@ func (q *queue) receiveOnce() error {
 
 func (q *queue) handlePDUs() error {
 	for !q.stopping.Load() {
-		p, size, err := q.format.parse(q.receiver.Unread())
-		if err == nil && size > 0 {
-			err = q.handle(p)
-		}
+		size, err := q.consume(q.receiver.Unread())
 		if err != nil {
 			return err
 		}
@@ -194,6 +192,18 @@ func (q *queue) handlePDUs() error {
 	return nil
 }
 
+// consume handles a PDU or a piece of data. It returns the size of that, or 0 if it needs more bytes.
+func (q *queue) consume(b []byte) (int, error) {
+	if q.incoming.command != nil {
+		return q.receiveData(b), nil
+	}
+	p, size, err := q.format.parse(b)
+	if err != nil || size == 0 {
+		return 0, err
+	}
+	return size, q.handle(p)
+}
+
 func (q *queue) handle(p pdu) error {
 	switch isInitialized := q.format.alignment > 0; {
 	case isInitialized == (p.header[0] == pduICReq):
@@ -201,7 +211,7 @@ func (q *queue) handle(p pdu) error {
 	case p.header[0] == pduCommand:
 		return q.receiveCommand(p)
 	case p.header[0] == pduH2CData:
-		return q.receiveData(p)
+		return q.beginData(p)
 	}
 	f, response, err := negotiate(p.header)
 	if err == nil {

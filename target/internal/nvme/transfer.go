@@ -4,6 +4,7 @@ import (
 	"slices"
 
 	"pstorage/blockstore/block"
+	"pstorage/target/internal/netio"
 )
 
 // receiveCommand handles a command capsule. The pool has room for twice the depth, because a host
@@ -87,25 +88,47 @@ func (q *queue) resume() {
 	}
 }
 
-// receiveData handles an H2CData. Damaged data fails its command once all of it has arrived.
-func (q *queue) receiveData(p pdu) error {
+// incoming is the data of the H2CData that is arriving.
+type incoming struct {
+	command  *command // nil: a header comes next
+	from, to int      // in the command's data
+}
+
+// beginData handles the header of an H2CData.
+func (q *queue) beginData(p pdu) error {
 	c, offset := q.awaited[le.Uint16(p.header[10:])], le.Uint32(p.header[12:])
 	switch {
 	case c == nil || c.id() != le.Uint16(p.header[8:]):
 		return fatalf(fatalSequence, 0, "data that was not requested")
-	case le.Uint32(p.header[16:]) != uint32(len(p.data)) || len(p.data) == 0:
+	case le.Uint32(p.header[16:]) != uint32(p.following) || p.following == 0:
 		return fatalf(fatalField, 16, "the length of the data does not match its PDU")
-	case offset != uint32(c.received) || len(p.data) > len(c.data)-c.received:
-		return fatalf(fatalRange, 0, "%d bytes at offset %d are outside the requested data", len(p.data), offset)
-	case p.damaged:
+	case offset != uint32(c.received) || p.following > len(c.data)-c.received:
+		return fatalf(fatalRange, 0, "%d bytes at offset %d are outside the requested data", p.following, offset)
+	}
+	q.incoming = incoming{c, c.received, c.received + p.following}
+	return nil
+}
+
+// receiveData takes the next bytes of an H2CData, and returns their number. Damaged data fails its
+// command once all of it has arrived.
+func (q *queue) receiveData(b []byte) int {
+	c, from, to := q.incoming.command, q.incoming.from, q.incoming.to
+	n := copy(c.data[c.received:to], b)
+	c.received += n
+	digest := b[n:]
+	if c.received < to || len(digest) < q.format.dataDigest {
+		return n
+	}
+	q.incoming = incoming{}
+	if q.format.dataDigest > 0 && !netio.DigestMatches(digest, c.data[from:to]) {
 		q.log.Warn("data digest mismatch", "queue", q.id)
 		c.refusal = damagedData
 	}
-	if c.received += copy(c.data[c.received:], p.data); c.received == len(c.data) {
+	if c.received == len(c.data) {
 		delete(q.awaited, c.tag)
 		q.dispatch(c)
 	}
-	return nil
+	return n + q.format.dataDigest
 }
 
 // dispatch executes a command whose data is complete. A fused pair continues as its second command.
