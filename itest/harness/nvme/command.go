@@ -31,6 +31,7 @@ type Command struct {
 	Entry   [64]byte
 	Out, In []byte
 	Result  uint64
+	Head    uint16 // of the submission queue, according to the completion
 
 	status Status
 	done   bool

@@ -96,6 +96,27 @@ func TestDamagedDataInALargePDUIsNotWritten(t *testing.T) {
 	})
 }
 
+func TestConnectConfirmsWhetherFlowControlIsDisabled(t *testing.T) {
+	inLab(t, func(t *testing.T, l *lab) {
+		for attributes, want := range map[uint32]uint16{0: 1, bitNoFlowControl: 0xffff} {
+			conn, err := l.dial()
+			must(t, err)
+			defer conn.Close()
+			q, err := host.NewQueue(conn, false)
+			must(t, err)
+			data := make([]byte, connectDataSize)
+			le.PutUint16(data[connectController:], anyController)
+			copy(data[connectSubsystem:], testName)
+			copy(data[connectHostNQN:], hostA)
+			connect := host.New(opFabrics, fabricsConnect, 0, attributes<<16|31).Sending(data)
+			must(t, q.Do(connect))
+			if connect.Head != want {
+				t.Errorf("attributes %#x: head %#x, want %#x", attributes, connect.Head, want)
+			}
+		}
+	})
+}
+
 func seedCapsule(c *host.Command) []byte {
 	b := slices.Concat([]byte{pduCommand, 0, byte(commandHeader), 7: 0}, c.Entry[:], c.Out)
 	if b[8+39] = sglTransport; len(c.Out) > 0 {

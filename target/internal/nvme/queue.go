@@ -225,7 +225,7 @@ func (q *queue) handle(p pdu) error {
 func (q *queue) finish(c *command, s status) {
 	var completion short
 	le.PutUint64(completion[0:], c.result)
-	le.PutUint16(completion[8:], uint16(q.head.Load()%q.depth))
+	le.PutUint16(completion[8:], q.headPointer())
 	le.PutUint16(completion[10:], q.id)
 	le.PutUint16(completion[12:], c.id())
 	le.PutUint16(completion[14:], uint16(s)<<1)
@@ -239,6 +239,16 @@ func (q *queue) finish(c *command, s status) {
 		reply = q.format.dataPDU(c.buffer, len(c.data), c.id(), 0)
 	}
 	q.outbox.add(q.format.appendHeader(reply, pduResponse, 0, completion, 0, 0), c)
+}
+
+// headPointer returns the head of the submission queue for a completion. In that of the Connect,
+// noHead confirms that flow control is disabled.
+func (q *queue) headPointer() uint16 {
+	const noHead = 0xffff
+	if q.skipsHead {
+		return noHead
+	}
+	return uint16(q.head.Load() % q.depth)
 }
 
 // answer is finish for a command that may be the write of a fused pair. A pair that has failed for
