@@ -112,22 +112,32 @@ func applyCommand(change *reservation.Change, c *command) (victims []reservation
 	return victims, err
 }
 
+// register executes Reservation Register. As in SCSI, the key 0 stands for no registration: Linux
+// passes it on unchanged when a program unregisters with IOC_PR_REGISTER.
 func register(change *reservation.Change, c *command, action uint32) error {
-	state, me, key, next := &change.Next, change.Me, le.Uint64(c.data), le.Uint64(c.data[8:])
-	state.Generation++
-	switch isRegistered, ignoresKey := state.Find(me) >= 0, c.dword(10)&bitIgnoreKey != 0; {
-	case action == actionReplace && ignoresKey: // this also registers a host
-		if !isRegistered && next == 0 {
-			return errMalformed
-		}
-	case action == actionRegister && isRegistered && !state.HasKey(me, next),
-		action != actionRegister && !(isRegistered && ignoresKey || state.HasKey(me, key)):
-		return reservation.ErrConflict
-	case action == actionUnregister:
-		change.Unregister(me)
-		return nil
+	state, me := &change.Next, change.Me
+	key, next := le.Uint64(c.data), le.Uint64(c.data[8:])
+	isRegistered, ignoresKey := state.Find(me) >= 0, c.dword(10)&bitIgnoreKey != 0
+	var allowed bool
+	switch action {
+	case actionRegister:
+		allowed = !isRegistered || state.HasKey(me, next) || ignoresKey && next == 0
+	case actionReplace:
+		allowed = ignoresKey || state.HasKey(me, key) // the former also registers a host
+	case actionUnregister:
+		allowed, next = ignoresKey && isRegistered || state.HasKey(me, key), 0
 	}
-	return change.Register(me, next)
+	state.Generation++
+	switch {
+	case !allowed:
+		return reservation.ErrConflict
+	case next != 0:
+		return change.Register(me, next)
+	case !isRegistered:
+		return errMalformed
+	}
+	change.Unregister(me)
+	return nil
 }
 
 // enforce puts a state in force, aborts the writes of the victims, and returns the unit's paths.

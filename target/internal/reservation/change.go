@@ -117,10 +117,12 @@ func (c *Change) Preempt(key uint64, kind byte) (removed []Registration, err err
 	held := c.Next.Type
 	everyone := AllRegistrants(held) && key == 0
 	takes := everyone || held != 0 && !AllRegistrants(held) && key == c.Next.HolderKey()
+	// Version 0.6 has saved registrations of NVMe hosts with the key 0.
+	isKey := key != 0 || slices.ContainsFunc(c.Next.Registrations, func(r Registration) bool { return r.Key == 0 })
 	switch {
 	case takes && !validType(kind): // otherwise the type is ignored
 		return nil, ErrType
-	case key == 0 && !everyone:
+	case !isKey && !everyone:
 		return nil, ErrNoKey
 	}
 	c.Next.Registrations = slices.DeleteFunc(c.Next.Registrations, func(r Registration) bool {
