@@ -37,7 +37,8 @@ type Config struct {
 	NBDExports *NBDExports
 	// NBDTLS says how NBD is encrypted. If it authenticates clients, NBD may listen on any address.
 	NBDTLS nbd.TLS
-	// WaitForSpace has NBD clients that cannot handle ENOSPC wait for space without a limit.
+	// WaitForSpace has NVMe hosts, and NBD clients that cannot handle ENOSPC, wait for space without
+	// a limit.
 	WaitForSpace bool
 	// Targets has the iSCSI targets, and Reservations saves their persistent reservations; nil: each
 	// volume of the catalog is a target, and reservations last as long as the daemon.

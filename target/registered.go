@@ -114,6 +114,7 @@ func serveRegistered(cfg *Config, exports *nbd.Server, log *slog.Logger) *regist
 	subsystems := nvme.New(nvme.Config{
 		Catalog: r.LUNs, Targets: agent.Subsystems(), Cluster: r.LUNs.volumes.clusterID, Watch: watch,
 		Reservations: r.Reservations, Claims: claimsOf(r.LUNs.volumes), Logger: log, Registry: cfg.Registry,
+		WaitForSpace: cfg.WaitForSpace,
 	})
 	agent.ServeSubsystems(subsystems)
 	agent.Start(server)

@@ -32,6 +32,7 @@ type Command struct {
 	Out, In []byte
 	Result  uint64
 	Head    uint16 // of the submission queue, according to the completion
+	Final   bool   // the completion says "do not retry"
 
 	status Status
 	done   bool

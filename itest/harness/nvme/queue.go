@@ -172,7 +172,7 @@ func (q *Queue) Receive() error {
 	case header[0] == pduC2HData:
 		copy(c.In[le.Uint32(header[12:]):], data)
 	default:
-		c.Head = le.Uint16(header[16:])
+		c.Head, c.Final = le.Uint16(header[16:]), header[23]&0x80 != 0
 		c.Result, c.status, c.done = le.Uint64(header[8:]), Status(le.Uint16(header[22:])>>1&0x7ff), true
 		delete(q.pending, id)
 	}

@@ -9,6 +9,7 @@ import (
 
 	"pstorage/blockstore/block"
 	"pstorage/cs/wire/handoff"
+	"pstorage/internal/retry"
 	"pstorage/meta/rules"
 	"pstorage/target/internal/iometrics"
 )
@@ -67,6 +68,9 @@ func (q *queue) io(c *command) status {
 		return s
 	}
 	c.req.Done, c.req.Owner = q, c
+	if q.waitsForSpace(c) && block.Modifies(&c.req) {
+		c.req.Flags |= block.RetriesNoSpace
+	}
 	p, s := n.path.Load(), pathError
 	if p != nil {
 		s = p.admit(c, q)
@@ -274,14 +278,19 @@ func (q *queue) conclude(c *command, s status, now time.Time) {
 	}
 	c.path.leave(c)
 	q.running.Add(-1)
+	delay := retryInterval
+	if s == capacityExceeded && q.waitsForSpace(c) {
+		s, delay = pathError, max(delay, spaceRetryInterval-now.Sub(c.began))
+	}
 	if s != pathError || q.stopping.Load() {
 		q.answer(c, s)
 		return
 	}
-	time.AfterFunc(retryInterval, func() {
+	go func() {
+		retry.Wait(q.stopped.Done(), delay)
 		q.answer(c, pathError)
 		q.outbox.flush()
-	})
+	}()
 }
 
 var classes = [...]iometrics.Class{

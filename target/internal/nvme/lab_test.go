@@ -39,6 +39,7 @@ type lab struct {
 	submitted []block.Request  // copies of the changes
 	holding   bool             // changes are held back
 	held      []*block.Request // in the order of their submission
+	full      bool             // changes find no space
 	onSubmit  func()
 }
 
@@ -120,6 +121,12 @@ func (l *lab) connect(name string) *host.Controller {
 	return c
 }
 
+func (l *lab) setFull(full bool) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	l.full = full
+}
+
 func (l *lab) hold() {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -173,6 +180,7 @@ func (d device) Submit(batch []*block.Request) {
 	for _, r := range batch {
 		d.mu.Lock()
 		isHeld := d.holding && block.Modifies(r)
+		isRefused := d.full && block.Modifies(r)
 		if block.Modifies(r) {
 			d.submitted = append(d.submitted, block.Request{Op: r.Op, Flags: r.Flags})
 		}
@@ -183,7 +191,10 @@ func (d device) Submit(batch []*block.Request) {
 		if d.onSubmit != nil {
 			d.onSubmit()
 		}
-		if !isHeld {
+		if isRefused {
+			r.Err = block.ErrNoSpace
+			block.CompleteAll([]*block.Request{r})
+		} else if !isHeld {
 			d.data.Submit([]*block.Request{r})
 		}
 	}

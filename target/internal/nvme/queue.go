@@ -1,6 +1,7 @@
 package nvme
 
 import (
+	"context"
 	"errors"
 	"io"
 	"log/slog"
@@ -60,11 +61,15 @@ type queue struct {
 	woken    atomic.Bool
 	stopping atomic.Bool // no further command begins
 	dead     atomic.Bool // the host no longer waits for any command
+
+	stopped     context.Context // ends when stopping is set
+	markStopped context.CancelFunc
 }
 
 // serveQueue serves a connection until it has ended, and its commands have too.
 func (s *Server) serveQueue(conn net.Conn) {
 	q := &queue{srv: s, conn: conn, log: s.log.With("peer", conn.RemoteAddr().String()), depth: 1, awaited: map[uint16]*command{}}
+	q.stopped, q.markStopped = context.WithCancel(context.Background())
 	q.pool.budget = &s.memory
 	q.outbox = outbox{conn: conn, socket: netio.NewSocket(conn), sent: q.recycle, failed: q.kill}
 	q.receiver.Init(conn)
@@ -78,7 +83,7 @@ func (s *Server) serveQueue(conn net.Conn) {
 
 // end closes the queue. Only one that is stopped gently answers its commands first.
 func (q *queue) end(err error) {
-	q.stopping.Store(true)
+	q.setStopping()
 	if !errors.Is(err, errStopped) {
 		q.abort(err)
 	}
@@ -125,15 +130,20 @@ func (q *queue) dropWaiting() {
 
 // kill ends the queue at once, and abandons its commands. Any goroutine may call it.
 func (q *queue) kill() {
-	q.stopping.Store(true)
+	q.setStopping()
 	q.dead.Store(true)
 	q.conn.Close()
 }
 
 // stop lets the queue answer the commands that have begun, and then ends it.
 func (q *queue) stop() {
-	q.stopping.Store(true)
+	q.setStopping()
 	q.wake()
+}
+
+func (q *queue) setStopping() {
+	q.stopping.Store(true)
+	q.markStopped()
 }
 
 // wake makes the reader check the parked commands.

@@ -54,6 +54,8 @@ type Config struct {
 	Connections, Logins, Discoveries int
 	// Memory limits the buffers that the queues have beyond their own share.
 	Memory int64
+	// WaitForSpace makes hosts retry their writes while the cluster is full (space.go).
+	WaitForSpace bool
 
 	LeftOut rules.Set // set by tests
 }
