@@ -15,6 +15,7 @@ type Options struct {
 	Host, Subsystem string
 	Digests         bool
 	KeepAlive       time.Duration // 0: none
+	Queues          int           // how many I/O queues the host requests; 0: it does not ask
 	// Secret is that of the host, and ControllerSecret the one that it expects. Without a Secret,
 	// the host ignores a request to authenticate.
 	Secret, ControllerSecret string
@@ -28,6 +29,7 @@ var ErrAuthentication = errors.New("authentication failed")
 type Controller struct {
 	Admin, IO *Queue
 	ID        uint16
+	Queues    int // granted in answer to Options.Queues
 	options   Options
 }
 
@@ -38,15 +40,27 @@ func Connect(o Options) (_ *Controller, err error) {
 		return nil, err
 	}
 	if err = c.configure(1); err == nil && o.Subsystem != nqn.Discovery {
-		if err = c.Admin.Do(New(0x09, 0, 0x0b, 1<<8|1<<11)); err == nil {
-			c.IO, err = c.AddQueue(1)
-		}
+		err = c.startIO()
 	}
 	if err != nil {
 		c.Close()
 		return nil, err
 	}
 	return c, nil
+}
+
+func (c *Controller) startIO() (err error) {
+	if wanted := uint32(c.options.Queues); wanted > 0 {
+		request := New(0x09, 0, 0x07, (wanted-1)*(1<<16+1))
+		if err := c.Admin.Do(request); err != nil {
+			return err
+		}
+		c.Queues = int(uint16(request.Result)) + 1
+	}
+	if err = c.Admin.Do(New(0x09, 0, 0x0b, 1<<8|1<<11)); err == nil {
+		c.IO, err = c.AddQueue(1)
+	}
+	return err
 }
 
 func (c *Controller) configure(value uint32) error { return c.Admin.Do(fabrics(0x00, 0, 0x14, value)) }

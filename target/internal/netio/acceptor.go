@@ -37,6 +37,7 @@ type Acceptor struct {
 	listeners map[net.Listener]context.CancelFunc
 	conns     map[net.Conn]struct{}
 	pending   connQueue // in the login phase
+	expected  int       // logins beyond Logins
 	anonymous connQueue
 	handlers  sync.WaitGroup
 }
@@ -94,7 +95,7 @@ func (a *Acceptor) start(c net.Conn) {
 		return
 	}
 	a.conns[c] = struct{}{}
-	a.pending.add(c, a.Logins, a.Refused)
+	a.pending.add(c, a.Logins+a.expected, a.Refused)
 	a.handlers.Go(func() {
 		a.Handle(c)
 		c.Close()
@@ -104,6 +105,13 @@ func (a *Acceptor) start(c net.Conn) {
 		a.anonymous.remove(c)
 		delete(a.conns, c)
 	})
+}
+
+// Expect changes the limit of logins by the number of connections that a client has announced.
+func (a *Acceptor) Expect(more int) {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	a.expected += more
 }
 
 // LoggedIn ends a connection's login phase.

@@ -185,7 +185,7 @@ func (c *controller) getFeature(cmd *command) status {
 			cmd.result = 1
 		}
 	case id == featureQueues:
-		cmd.result = (maxQueues - 1) * (1<<16 + 1)
+		cmd.result = uint64(c.grantQueues(maxQueues)-1) * (1<<16 + 1)
 	case id == featureEvents:
 		cmd.result = uint64(c.events.enabled)
 	case id == featureKeepAlive:
@@ -216,6 +216,8 @@ func (c *controller) setFeature(cmd *command) status {
 	case id == featureWriteCache:
 		c.writesThrough.Store(value&1 == 0)
 	case id == featureQueues && uint16(value) != 0xffff && value>>16 != 0xffff:
+		c.grant.requested = true
+		c.grantQueues(int(max(value&0xffff, value>>16)) + 1)
 		return c.getFeature(cmd)
 	case id == featureEvents:
 		c.events.enable(value)

@@ -190,10 +190,13 @@ func (q *queue) joinController(r *request) (authenticates bool, refusal *connect
 		case !c.admitted || c.stopping || c.ctx.Err() != nil:
 		case !c.registers.isReady():
 			refusal = &connectError{connectParameter, bitParameterInData | connectController, errors.New("the controller is disabled")}
+		case int(q.id) > c.grantQueues(maxQueues):
+			refusal = &connectError{connectParameter, 42, fmt.Errorf("the controller's last I/O queue is %d", c.grant.queues)}
 		case c.queues[q.id] != nil:
 			refusal = &connectError{status: sequenceError, error: errors.New("the controller has this queue already")}
 		default:
 			q.controller, q.log, c.queues[q.id] = c, c.log, q
+			c.useQueue(int(q.id))
 			c.workers.Add(1)
 			authenticates, refusal = c.who.User != "", nil
 		}

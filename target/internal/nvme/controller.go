@@ -16,13 +16,9 @@ import (
 	"pstorage/target/internal/san"
 )
 
-const (
-	// maxQueues is the most I/O queues that a controller can have.
-	maxQueues = 64
-	// settleTimeout is how long a new controller waits for its namespaces. Those that take longer
-	// become ready later.
-	settleTimeout = 3 * time.Second
-)
+// settleTimeout is how long a new controller waits for its namespaces. Those that take longer
+// become ready later.
+const settleTimeout = 3 * time.Second
 
 // The ANA states.
 const (
@@ -61,6 +57,7 @@ type controller struct {
 	admitted  bool
 	stopping  bool
 	registers registers
+	grant     grant
 	features  map[byte]uint32
 	events    events
 	queues    map[uint16]*queue       // for I/O
@@ -281,5 +278,6 @@ func (c *controller) end() {
 		c.srv.metrics.controllers.Dec()
 		c.log.Info("controller ended", "controller", c.id, "shutdown", c.registers.isShutDown())
 	}
+	c.returnQueues()
 	c.srv.leave(c)
 }

@@ -50,7 +50,7 @@ type Config struct {
 	Registry     prometheus.Registerer // nil: nothing is measured
 
 	// Connections limits the queues of all controllers. Logins limits those that are still
-	// connecting, and Discoveries those of discovery controllers.
+	// connecting, apart from granted ones. Discoveries limits those of discovery controllers.
 	Connections, Logins, Discoveries int
 	// Memory limits the buffers that the queues have beyond their own share.
 	Memory int64
@@ -77,6 +77,7 @@ type Server struct {
 	mu         sync.Mutex
 	subsystems map[string]*subsystem // that have controllers
 	units      map[unitKey]*unit
+	grants     grants
 	change     chan struct{} // closed by changed
 }
 
@@ -110,6 +111,7 @@ func New(cfg Config) *Server {
 		subsystems: map[string]*subsystem{}, units: map[unitKey]*unit{}, change: make(chan struct{})}
 	s.acceptor = netio.Acceptor{Connections: cmp.Or(cfg.Connections, defaultConnections), Logins: cmp.Or(cfg.Logins, defaultLogins),
 		Anonymous: cmp.Or(cfg.Discoveries, defaultDiscoveries), Handle: s.serveQueue, Refused: s.metrics.refused.Inc, Log: s.log}
+	s.grants = grants{spare: s.acceptor.Connections / 2, shortfalls: map[route]int{}}
 	s.claims.Store = cmp.Or[claim.Store](cfg.Claims, &claim.Memory{})
 	s.memory.Store(cmp.Or(cfg.Memory, defaultMemory))
 	s.ctx, s.cancel = context.WithCancel(context.Background())
