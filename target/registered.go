@@ -126,6 +126,14 @@ func serveRegistered(cfg *Config, exports *nbd.Server, log *slog.Logger) *regist
 	return f
 }
 
+// Serving is closed once the registered targets accept logins. It is nil if the daemon has none.
+func (d *Daemon) Serving() <-chan struct{} {
+	if d.registered == nil {
+		return nil
+	}
+	return d.registered.agent.Serving()
+}
+
 // shutdown ends the sessions, and reports that no target is served any more.
 func (f *registeredServer) shutdown(ctx context.Context) error {
 	if f == nil {

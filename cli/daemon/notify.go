@@ -1,8 +1,10 @@
 package daemon
 
 import (
+	"context"
 	"errors"
 	"fmt"
+	"log/slog"
 	"net"
 	"strings"
 	"time"
@@ -66,4 +68,18 @@ func (r *removedExit) mark(err error) error {
 		return cmdutil.Coded(int(r.code), err)
 	}
 	return err
+}
+
+// servingTimeout limits how long a cluster that is down delays the boot.
+const servingTimeout = 20 * time.Second
+
+// awaitServing delays the units that follow the daemon, because iSCSI and NVMe clients do not retry
+// a connection that fails at boot.
+func awaitServing(ctx context.Context, serving <-chan struct{}, log *slog.Logger) {
+	select {
+	case <-serving:
+	case <-ctx.Done():
+	case <-time.After(servingTimeout):
+		log.Warn("continuing the boot although this host's targets may not be served yet", "waited", servingTimeout)
+	}
 }

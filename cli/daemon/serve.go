@@ -52,6 +52,7 @@ type Service struct {
 	Busy    func() bool     // reports whether close waits for disks that are slow, but work; nil: never
 	Failed  <-chan struct{} // closed when the service cannot continue; close returns the reason. nil: it never is
 	moved   <-chan struct{} // closed when it has to be started again (readdressed). nil: it never is
+	serving <-chan struct{} // closed when clients that try only once can connect. nil: at once
 }
 
 // closeFirst adds a part that must end before the rest of the service.
@@ -172,6 +173,9 @@ func (d Process) Run(cmd *cobra.Command, start func(context.Context, Runtime) (*
 
 func (d Process) untilSignal(ctx context.Context, h Runtime, service *Service) error {
 	printReady(d.Env, service.Urls, service.console)
+	if d.Env.Getenv("NOTIFY_SOCKET") != "" && service.serving != nil {
+		awaitServing(ctx, service.serving, h.Logger)
+	}
 	h.notify(Ready)
 	var reason error
 	select {

@@ -214,7 +214,8 @@ func (o *targetOptions) start(ctx context.Context, env *cmdutil.Env, h Runtime, 
 	}))
 	c.Add(serveVhost(env, h.upkeep, o.state, config))
 	h.WatchFrontEnd(ctx, catalog)
-	return &Service{Urls: frontEnds(server.NBD(), server.ISCSI(), config.NBDTLS), Close: c.Close, Busy: volumes.WaitsForDisks}, nil
+	return &Service{Urls: frontEnds(server.NBD(), server.ISCSI(), config.NBDTLS), Close: c.Close, Busy: volumes.WaitsForDisks,
+		serving: server.Serving()}, nil
 }
 
 // frontEnds returns the addresses of the front ends, one per line.

@@ -178,9 +178,9 @@ func (d Disk) Mounted() bool {
 	return present
 }
 
-// OnISCSI returns those of the disks that are mounted from LUNs of the kernel's iSCSI initiator.
-func OnISCSI(disks ...Disk) []Disk {
-	luns := drive.ISCSIMounts()
+// OnNetwork returns those of the disks that are mounted from iSCSI LUNs or other network disks.
+func OnNetwork(disks ...Disk) []Disk {
+	luns := drive.NetworkMounts()
 	return slices.DeleteFunc(slices.Clone(disks), func(d Disk) bool { return !slices.Contains(luns, d.Mount) })
 }
 

@@ -12,6 +12,9 @@ import (
 // networkTypes are the file systems that systemd mounts after the network even without _netdev.
 var networkTypes = strings.Fields("afs ceph cifs davfs gfs gfs2 glusterfs lustre ncp ncpfs nfs nfs4 ocfs2 orangefs pvfs2 smb3 smbfs sshfs")
 
+// lateUnits are parts of the names of units that start after the front ends.
+var lateUnits = []string{"iscsi", "nvmf-autoconnect", "nvme-discoverd", "remote-fs"}
+
 // unitDirs are the directories of units that no generator wrote.
 var unitDirs = []string{"etc/systemd/system", "run/systemd/system", "usr/local/lib/systemd/system", "usr/lib/systemd/system"}
 
@@ -62,7 +65,7 @@ func (m Mounts) unitSettings(point string) (words []string) {
 // isLate reports whether a type or an option orders a mount after the front ends.
 func isLate(word string) bool {
 	if option, units, _ := strings.Cut(word, "="); option == "x-systemd.after" || option == "x-systemd.requires" {
-		return strings.Contains(units, "iscsi") || strings.Contains(units, "remote-fs")
+		return slices.ContainsFunc(lateUnits, func(part string) bool { return strings.Contains(units, part) })
 	}
 	return word == "_netdev" || slices.Contains(networkTypes, strings.TrimPrefix(word, "fuse."))
 }

@@ -13,11 +13,12 @@ func GenerateLateServer(dir, serverDir string) error {
 	return writeFile(filepath.Join(dir, ChunkServer(serverDir)+".d", "order.conf"), mountSources, "# This server is on a network file system.\n")
 }
 
-// GenerateServerOnLUN is GenerateLateServer for a server on a disk of disks.list that the iSCSI
-// initiator provides. No mount unit makes that server stop before the logout.
+// GenerateServerOnLUN is GenerateLateServer for a server on a disk of disks.list that is connected
+// over iSCSI or NVMe. No mount unit makes that server stop before the disconnection.
 func GenerateServerOnLUN(dir, serverDir string) error {
 	return writeFile(filepath.Join(dir, ChunkServer(serverDir)+".d", "order.conf"), "/etc/pstorage/disks.list",
-		"[Unit]\nAfter=open-iscsi.service iscsi.service iscsi-shutdown.service blk-availability.service\n")
+		"[Unit]\nAfter=open-iscsi.service iscsi.service iscsi-shutdown.service blk-availability.service\n"+
+			"After=nvmf-autoconnect.service nvme-discoverd.service\n")
 }
 
 // GenerateMetadataMounts writes a drop-in to a generator's directory, by which the metadata server

@@ -90,12 +90,19 @@ func (d Disk) Present() bool {
 // Instance tells the disk from an earlier one that had its name. It is empty before Linux 5.15.
 func (d Disk) Instance() string { return d.attribute("diskseq") }
 
-const iscsiLUN = "an iSCSI LUN"
+const (
+	iscsiLUN    = "an iSCSI LUN"
+	networkDisk = "a network disk"
+)
 
-// ISCSIMounts returns the mount points of the disks that the kernel's iSCSI initiator provides.
-func ISCSIMounts() (dirs []string) {
+// NetworkMounts returns the mount points of the disks that are connected over the network, such as
+// iSCSI LUNs and NVMe/TCP namespaces.
+func NetworkMounts() (dirs []string) {
 	all, _ := List() // without sysfs, no disk is known to be a LUN
-	for _, d := range slices.DeleteFunc(all, func(d Disk) bool { return d.NotLocal() != iscsiLUN }) {
+	for _, d := range all {
+		if kind := d.NotLocal(); kind != iscsiLUN && kind != networkDisk {
+			continue
+		}
 		mounts, _ := d.Mounts()
 		for _, m := range mounts {
 			dirs = append(dirs, m.Dir)
@@ -106,8 +113,8 @@ func ISCSIMounts() (dirs []string) {
 
 // notLocal has parts of paths in sysfs, and what a disk is that has one of them.
 var notLocal = []struct{ part, what string }{
-	{"/nvme-fabrics/", "a network disk"}, {"/session", iscsiLUN}, {"/rport-", "a Fibre Channel LUN"},
-	{"/usb", "a USB disk"}, {"/rbd/", "a network disk"},
+	{"/nvme-fabrics/", networkDisk}, {"/session", iscsiLUN}, {"/rport-", "a Fibre Channel LUN"},
+	{"/usb", "a USB disk"}, {"/rbd/", networkDisk},
 }
 
 // NotLocal says what the disk is if it is no fixed disk of this host; else it returns "".
@@ -119,7 +126,7 @@ func (d Disk) NotLocal() string {
 	// The controllers of a namespace with several paths are links in the folder of its subsystem.
 	transports, _ := filepath.Glob(filepath.Join(device, "nvme*/transport")) // the pattern is good
 	if slices.ContainsFunc(transports, func(t string) bool { return attribute(t) != "pcie" }) {
-		return "a network disk"
+		return networkDisk
 	}
 	for _, kind := range notLocal {
 		if strings.Contains(device, kind.part) {

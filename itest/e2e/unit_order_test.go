@@ -21,6 +21,8 @@ var foreignUnits = map[string]string{
 	"iscsi.service":            "Before=remote-fs.target", // as upstream ships it
 	"iscsi-shutdown.service":   "DefaultDependencies=no\nBefore=remote-fs-pre.target",
 	"blk-availability.service": "DefaultDependencies=no\nAfter=iscsi.service",
+	"nvmf-autoconnect.service": "After=network-online.target nvme-discoverd.service\nBefore=remote-fs-pre.target",
+	"nvme-discoverd.service":   "Before=remote-fs.target",
 	"libvirtd.service":         "After=remote-fs.target",
 	"libvirt-guests.service":   "",
 	"pve-guests.service":       "",
@@ -42,6 +44,9 @@ func TestAHostStopsItsClientsBeforeItsServers(t *testing.T) {
 		{"without an initiator", "", map[string]string{frontEnds: "srv.mount", cs: frontEnds, mds: cs, "local.mount": mds}},
 		{"with an initiator", "open-iscsi.service iscsi.service iscsi-shutdown.service blk-availability.service", map[string]string{
 			frontEnds: "open-iscsi.service iscsi.service iscsi-shutdown.service blk-availability.service srv.mount"}},
+		{"with an NVMe host", "nvmf-autoconnect.service", map[string]string{
+			frontEnds: "nvmf-autoconnect.service", "nvmf-autoconnect.service": "srv.mount pstorage-csd@lun-cs.service pstorage-csd@fabric-cs.service"}},
+		{"with NVMe's discovery daemon", "nvme-discoverd.service", map[string]string{frontEnds: "nvme-discoverd.service"}},
 		{"with guests", mapping + " " + mount + " blk-availability.service" + guests, map[string]string{
 			frontEnds: cleanup + guests, cleanup: mapping + guests, "blk-availability.service": "srv.mount", cs: mount,
 			mapping: "srv.mount blk-availability.service" + guests, mount: "srv.mount" + guests}},
@@ -117,8 +122,10 @@ LABEL=b /srv ext4 _netdev,nofail
 LABEL=c /san ext4 _netdev
 server:/ /nfs nfs4 defaults
 LABEL=d /after ext4 nofail,x-systemd.requires=open-iscsi.service
+LABEL=f /fabric ext4 nofail,x-systemd.after=nvmf-autoconnect.service
 `
-	const services = "mds 1 /local/mds\ncs 1025 /local/cs\ncs 1026 /san/cs\ncs 1027 /nfs/cs\ncs 1028 /unit/cs\ncs 1029 /after/cs\ncs 1030 /lun/cs\n"
+	const services = "mds 1 /local/mds\ncs 1025 /local/cs\ncs 1026 /san/cs\ncs 1027 /nfs/cs\ncs 1028 /unit/cs\ncs 1029 /after/cs\ncs 1030 /lun/cs\n" +
+		"cs 1031 /fabric/cs\n"
 	files := map[string]string{
 		"etc/fstab":                fstab,
 		"etc/pstorage/daemons.env": "CLUSTER=pcs1\n",

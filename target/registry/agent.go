@@ -66,6 +66,9 @@ type Agent struct {
 	wake   chan struct{} // holds one: there is something to report, or to do
 	urgent chan struct{} // holds one: there is something to do at once
 
+	serving     chan struct{} // see Serving
+	markServing func()
+
 	server, subsystems Server // for iSCSI and for NVMe
 
 	// used by the goroutine that follows the registry
@@ -103,6 +106,8 @@ func New(cfg Config) *Agent {
 		a.cfg.Leased = func() bool { return true }
 	}
 	a.spanning.agent = a
+	a.serving = make(chan struct{})
+	a.markServing = sync.OnceFunc(func() { close(a.serving) })
 	a.ctx, a.cancel = context.WithCancel(context.Background())
 	return a
 }
@@ -117,6 +122,10 @@ func (a *Agent) Start(server Server) {
 		}
 	})
 }
+
+// Serving is closed once the node has learned its targets, and accepts logins to all of them on the
+// portals that work.
+func (a *Agent) Serving() <-chan struct{} { return a.serving }
 
 // Watch is called when a target's sessions have changed (iscsi.Config.Watch).
 func (a *Agent) Watch(string) { a.wakeUp() }

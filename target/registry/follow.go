@@ -31,9 +31,13 @@ var errChanged = errors.New("there are changes to report")
 // follow calls the metadata servers until Stop.
 func (a *Agent) follow() {
 	backoff := retry.NewBackoff(firstPause, lastPause)
-	for a.ctx.Err() == nil {
+	for answered := false; a.ctx.Err() == nil; {
 		err := a.sync()
 		a.reconcile()
+		answered = answered || err == nil || errors.Is(err, errRefused)
+		if answered && a.servesAll() {
+			a.markServing()
+		}
 		switch {
 		case err == nil:
 			backoff.Reset()
@@ -45,6 +49,18 @@ func (a *Agent) follow() {
 			}
 		}
 	}
+}
+
+// servesAll reports whether every target that should and can run accepts logins.
+func (a *Agent) servesAll() bool {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	for name, d := range a.want {
+		if e := a.served[name]; d.err == nil && (e == nil || a.refusesLogins(e)) {
+			return false
+		}
+	}
+	return true
 }
 
 // sync reports the served targets, and receives those that should run. It returns errChanged if the

@@ -136,7 +136,7 @@ func (o *unlockOptions) attempt(ctx context.Context, env *cmdutil.Env, mounts []
 			errs = append(errs, fmt.Errorf("cannot mount %s: %w", d.Mount, provision.Explain(err)))
 		} else {
 			env.Say("mounted %s", d.Mount)
-			if len(provision.OnISCSI(d)) > 0 { // the generator could not see that before the login
+			if len(provision.OnNetwork(d)) > 0 { // the generator could not see that before the login
 				errs = append(errs, provision.Reload(ctx, env))
 			}
 		}

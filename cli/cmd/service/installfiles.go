@@ -100,7 +100,7 @@ func orderAgainstMounts(env *cmdutil.Env, dir string, servers []systemd.Server) 
 	fstab, _ := provision.Fstab(env).Mounts() // systemd reports a table that cannot be read
 	mounts := systemd.Mounts{Root: env.Root(), Fstab: fstab}
 	disks, _ := provision.Disks(env) // Users has reported it
-	luns := provision.OnISCSI(disks...)
+	luns := provision.OnNetwork(disks...)
 	var errs []error
 	for _, s := range servers {
 		if slices.ContainsFunc(luns, func(d provision.Disk) bool { return host.Within(s.Dir, d.Mount) }) {
