@@ -1,7 +1,6 @@
 package boltsum
 
 import (
-	"errors"
 	"io"
 	"log"
 	"slices"
@@ -29,7 +28,14 @@ func (scanGuard) Errorf(format string, args ...any) {
 	if !slices.ContainsFunc(commitFailures, func(prefix string) bool { return strings.HasPrefix(format, prefix) }) {
 		return
 	}
-	if err, ok := args[len(args)-1].(error); ok && !errors.Is(err, syscall.ENOSPC) && !errors.Is(err, syscall.EDQUOT) {
+	if err, ok := args[len(args)-1].(error); ok && !isDiskFull(err) {
 		panic(damage{err})
 	}
+}
+
+// isDiskFull compares the end of the message, because bbolt keeps only the text of an error that
+// occurs while it grows the file.
+func isDiskFull(err error) bool {
+	text := err.Error()
+	return strings.HasSuffix(text, syscall.ENOSPC.Error()) || strings.HasSuffix(text, syscall.EDQUOT.Error())
 }
