@@ -106,20 +106,33 @@ func disksBelow(device string, depth int) (names []string) {
 }
 
 // physical returns the names of the host's own disks. It leaves out what the kernel emulates,
-// drives for removable media, and LUNs of iSCSI, which may be the cluster's own volumes.
+// drives for removable media, and network disks, which may be the cluster's own volumes.
 func (s system) physical() (names []string) {
 	all, _ := os.ReadDir(s.path("sys/block"))
 	for _, entry := range all {
 		name := entry.Name()
-		place, _ := os.Readlink(s.path("sys/block", name))
 		switch {
-		case !exists(s.path("sys/block", name, "device")), strings.Contains(place, "/session"):
+		case !exists(s.path("sys/block", name, "device")), s.isOnNetwork(name):
 		case s.attribute(name, "removable") == "1", s.attribute(name, "hidden") == "1", s.attribute(name, "size") == "0":
 		default:
 			names = append(names, name)
 		}
 	}
 	return names
+}
+
+// isOnNetwork reports whether a disk is an iSCSI LUN or a namespace of NVMe over Fabrics.
+func (s system) isOnNetwork(name string) bool {
+	place, _ := os.Readlink(s.path("sys/block", name))
+	if strings.Contains(place, "/session") || strings.Contains(place, "/nvme-fabrics/") {
+		return true
+	}
+	// With multipath, the device is the subsystem, which has links to its controllers.
+	transports, _ := filepath.Glob(s.path("sys/block", name, "device/nvme*/transport"))
+	return slices.ContainsFunc(transports, func(path string) bool {
+		transport, err := os.ReadFile(path)
+		return err == nil && strings.TrimSpace(string(transport)) != "pcie"
+	})
 }
 
 // identity is what the kernel knows of a disk. It changes when another disk gets the name.

@@ -117,7 +117,12 @@ func TestOnlyTheHostsOwnDisksArePhysical(t *testing.T) {
 	h.write("sys/block/sr0/removable", "1\n")
 	h.device("pci0", "nvme0c0n1")
 	h.write("sys/block/nvme0c0n1/hidden", "1\n")
-	if got, want := h.physical(), []string{"nvme0n1", "sda", "sdb"}; !slices.Equal(got, want) {
+	h.device("virtual/nvme-fabrics/ctl/nvme1", "nvme1n1")
+	h.device("virtual/nvme-subsystem/nvme-subsys2", "nvme2n1")
+	h.write("sys/block/nvme2n1/device/nvme2/transport", "tcp\n")
+	h.device("virtual/nvme-subsystem/nvme-subsys3", "nvme3n1")
+	h.write("sys/block/nvme3n1/device/nvme3/transport", "pcie\n")
+	if got, want := h.physical(), []string{"nvme0n1", "nvme3n1", "sda", "sdb"}; !slices.Equal(got, want) {
 		t.Errorf("%v, want %v", got, want)
 	}
 }
