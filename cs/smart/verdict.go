@@ -142,6 +142,7 @@ var ataCounters = map[int]struct {
 	names   *regexp.Regexp
 }{
 	5:   {"reallocated_sectors", regexp.MustCompile(`(?i)realloc|retired|bad`)},
+	187: {"uncorrected_errors", regexp.MustCompile(`(?i)uncorr|_UE_|_Unc_|read_fail`)},
 	196: {"reallocation_events", regexp.MustCompile(`(?i)realloc`)},
 	197: {"pending_sectors", regexp.MustCompile(`(?i)pending_sec`)},
 	198: {"uncorrectable_sectors", regexp.MustCompile(`(?i)uncorr`)},

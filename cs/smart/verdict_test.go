@@ -31,7 +31,12 @@ var verdicts = map[string]struct {
 		metapb.Smart_OK, ""},
 	"retired blocks of an SSD": {attributes(`{"id": 5, "name": "Retired_Block_Count", "raw": {"string": "1"}}`),
 		metapb.Smart_WARN, "1 reallocated sector"},
-	"once too warm": {attributes(`{"id": 190, "name": "Airflow_Temperature_Cel", "when_failed": "past"}`), metapb.Smart_OK, ""},
+	"reads that have failed": {attributes(`{"id": 187, "name": "Reported_Uncorrect", "raw": {"string": "12"}}`),
+		metapb.Smart_WARN, "12 uncorrected errors"},
+	"reads that have failed on an SSD": {attributes(`{"id": 187, "name": "Total_Unc_NAND_Reads", "raw": {"string": "1"}}`),
+		metapb.Smart_WARN, "1 uncorrected error"},
+	"something else as 187": {attributes(`{"id": 187, "name": "Unknown_JMF_Attribute", "raw": {"string": "12"}}`), metapb.Smart_OK, ""},
+	"once too warm":         {attributes(`{"id": 190, "name": "Airflow_Temperature_Cel", "when_failed": "past"}`), metapb.Smart_OK, ""},
 	"a field of another type": {report(passed + `"temperature": {"current": "warm"}, "scsi_grown_defect_list": 2`),
 		metapb.Smart_WARN, "2 reallocated sectors"},
 	"SCSI with corrected errors": {report(passed +

@@ -30,9 +30,9 @@ const (
 // Vendors use the same attribute IDs for unrelated things, so only the names count, which smartctl
 // takes from its database of models.
 var (
-	lifeLeft = regexp.MustCompile(`^(SSD_Life_Left.*|SSD_Remaining_Life_Perc|Remaining_Life(time_Perc)?|Lifetime_Left|` +
-		`(Percent_|Perc_Rated_|PCT_|Drive_?)?Life(time)?_Remain(ing)?(%|_Percent)?)$`)
-	lifeUsed = regexp.MustCompile(`^(Percent_Lifetime|Perc_Rated_Life)_Used$`)
+	lifeLeft = regexp.MustCompile(`^(SSD_Life_?Left.*|SSD_Remaining_Life_Perc|Remaining_Life(time_Perc)?|Lifetime_Left|` +
+		`((Sys_)?Percent_|Perc_Rated_|PCT_|Drive_?)?Life(time)?_Remain(ing)?(%|_Percent)?)$`)
+	lifeUsed = regexp.MustCompile(`^(Percent_|Perc_Rated_|Drive_?)Life(time)?_Used%?$`)
 	// smartctl gives these names to the attributes 177 and 233 of unknown models too.
 	lifeGuessed = regexp.MustCompile(`^(Wear_Leveling_Count|Media_Wearout_Indicator)$`)
 
@@ -118,6 +118,8 @@ func (o *output) usedBy(a attribute) *uint32 {
 	switch left := lifeLeft.MatchString(a.Name); {
 	case lifeUsed.MatchString(a.Name) && raw <= 255:
 		used = uint32(raw)
+	case left && strings.HasSuffix(a.Name, "(0.01%)") && 0 < raw && raw <= 100*100:
+		used = uint32(100*100-raw) / 100
 	case left && raw <= 100 && o.rawIsLifeLeft(a, model):
 		used = uint32(100 - raw)
 	case a.Value == nil || *a.Value > 100:
