@@ -100,8 +100,9 @@ func run() int {
 		trials = append(trials, subject(env)...)
 	}
 	for _, t := range trials {
+		isSelected := match.MatchString(t.Name)
 		for _, t := range onReleases(t, strings.Split(env.Debian, ",")) {
-			if !match.MatchString(t.Name) {
+			if !isSelected && !match.MatchString(t.Name) {
 				continue
 			}
 			if matched = true; ctx.Err() == nil && !try(ctx, env, t) {
@@ -151,7 +152,7 @@ func try(ctx context.Context, env *trial.Env, t trial.Trial) bool {
 
 // onReleases returns the trial. If it uses a guest, it returns one for each release of Debian.
 func onReleases(t trial.Trial, releases []string) (all []trial.Trial) {
-	if !strings.HasPrefix(t.Name, "guest-") {
+	if !strings.HasPrefix(t.Name, "guest-") && t.Name != "nvme" {
 		return []trial.Trial{t}
 	}
 	for _, release := range releases {

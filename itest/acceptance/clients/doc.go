@@ -11,7 +11,8 @@
 //   - alua: With paths through three routed hosts, ext4 and SQLite verify through ten failures of
 //     the owner. No request fails or exceeds 15 s, a fenced owner writes nothing, and reservations
 //     hold. GUEST_DEBIAN selects the clients.
-//   - nvme: The same with the kernel's NVMe/TCP driver, its multipath and nvme-cli.
+//   - nvme: The same with the kernel's NVMe/TCP driver, its multipath and nvme-cli, on each
+//     release of -debian. Writes of 1 MiB verify, with and without digests.
 //   - guest-bond: Three hosts with VLANs on an active-backup bond, and guests on a bridge, survive
 //     pulled cables, a restart, a drain and a failover. No request takes over 15 s.
 //   - guest-map: A volume mapped with pstorage-nbd survives server crashes, a 25 s partition, and

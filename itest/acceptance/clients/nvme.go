@@ -10,7 +10,7 @@ import (
 )
 
 // nvmeTrial is an aluaTrial with a subsystem. Guest a has reserved namespace 3, and there is no
-// namespace 2.
+// namespace 2. Guest b uses digests.
 type nvmeTrial struct{ aluaTrial }
 
 // nvme fails the owner of a subsystem with paths through three routed subnets.
@@ -38,23 +38,26 @@ func (j *runner) nvme(ctx context.Context) (said string, err error) {
 		defer guest.Kill()
 		defer logState(ctx, guest)
 		guests = append(guests, &member{guest, "nqn.2027-01.com.example:" + name, "0x" + name})
-		t.do(ctx, guests[i], "connect %s %s %s", guests[i].iqn, failover.Router, lab.Nodes[i].Portal())
+		t.do(ctx, guests[i], "connect %s %s %s %s", guests[i].iqn, failover.Router, lab.Nodes[i].Portal(), []string{"", "-g -G"}[i])
 	}
 	t.a, t.b = guests[0], guests[1]
 	t.settle(ctx)
+	t.do(ctx, t.b, "large 3")
+	t.do(ctx, t.a, "large 3")
 	t.do(ctx, t.a, "reserve 3 %s && begin", t.a.key)
 	slow := t.failOwners(ctx, j.Kinds, t.failOwner)
 	said = t.do(ctx, t.a, "verify") + " verified with " + t.do(ctx, t.a, "versions")
 	return said, errors.Join(t.err, slow)
 }
 
-// failOwner runs one failure, and checks that the reservation has survived it.
+// failOwner runs one failure, and checks that the reservation and the data have survived it.
 func (t *nvmeTrial) failOwner(ctx context.Context, f ownerFailure, round int) time.Duration {
 	old := t.owner
 	took := t.overwrite(ctx, f, round)
 	t.do(ctx, t.b, "! put 3 b && has 3 new%d", round)
+	t.do(ctx, t.a, "has_large 3 && large 3")
 	t.err = errors.Join(t.err, f.end(old))
 	t.settle(ctx)
-	t.do(ctx, t.a, "has 3 new%d", round)
+	t.do(ctx, t.a, "has 3 new%d && has_large 3", round)
 	return took
 }

@@ -1,14 +1,14 @@
 # Runs in each of two guests that have paths through three hosts to the namespaces of a subsystem.
 . ./database.sh
 
-connect() { # HOST ROUTER PORTAL
+connect() { # HOST ROUTER PORTAL [OPTION...]
     ip route add default via "$2"
     mkdir -p /etc/nvme
     echo "$1" > /etc/nvme/hostnqn
     cat /proc/sys/kernel/random/uuid > /etc/nvme/hostid
     echo 'OPTIONS:="nowatch"' > /etc/udev/rules.d/99-nowatch.rules # probing a disk after each command is slow to emulate
     udevadm control --reload
-    modprobe nvme_tcp && nvme connect-all -t tcp -a "$3" -s 4420 --ctrl-loss-tmo -1
+    modprobe nvme_tcp && nvme connect-all -t tcp -a "$3" -s 4420 --ctrl-loss-tmo -1 "${@:4}"
 }
 
 versions() { echo "Linux $(uname -r)$(dpkg-query -Wf ', ${Package} ${Version}' nvme-cli sqlite3)"; }
@@ -36,6 +36,15 @@ settled() { # PORTAL
         sleep 1
     done
 }
+
+# Writes new data with commands of the largest size, and reads it back.
+large() { # NAMESPACE
+    head -c 4M /dev/urandom > large &&
+        timeout 120 dd if=large of=$(map $1) bs=1M conv=nocreat oflag=direct status=none &&
+        has_large $1
+}
+
+has_large() { dd if=$(map $1) bs=1M count=4 iflag=direct status=none | cmp - large; } # NAMESPACE
 
 # Reserves a namespace as "write exclusive".
 reserve() { nvme resv-register $(map $1) -n $1 --nrkey=$2 && nvme resv-acquire $(map $1) -n $1 --crkey=$2 --rtype=1; } # NAMESPACE KEY
