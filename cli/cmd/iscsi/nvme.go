@@ -90,6 +90,7 @@ func preferISCSI(env *cmdutil.Env, cmd *cobra.Command) {
 		if cmd.Name() == "create" || !nqn.Is(name) {
 			return admin.ISCSIName(name)
 		}
+		env.SelectCluster(cmd.Context()) // this runs before the command does that
 		return env.Admin().PreferISCSI(cmd.Context(), name)
 	})
 }
