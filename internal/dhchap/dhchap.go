@@ -17,8 +17,11 @@ import (
 // Hashes are the hash functions by their identifiers. Index 0 is nil.
 var Hashes = [...]func() hash.Hash{1: sha256.New, 2: sha512.New384, 3: sha512.New}
 
+// Generator names the commands that create a secret.
+const Generator = `"nvme keys gen-kxchap-secret" ("nvme gen-dhchap-key" before nvme-cli 3)`
+
 // ErrSecret means that a text is no secret. It never quotes the text.
-var ErrSecret = errors.New(`not a DH-HMAC-CHAP secret (DHHC-1:...) with a valid checksum; create one with "nvme gen-dhchap-key"`)
+var ErrSecret = errors.New(`not a DH-HMAC-CHAP secret (DHHC-1:...) with a valid checksum; create one with ` + Generator)
 
 var secretText = regexp.MustCompile(`^DHHC-1:0([0-3]):([A-Za-z0-9+/=]+):$`)
 

@@ -9,6 +9,7 @@ import (
 
 	"pstorage/admin"
 	"pstorage/admin/views"
+	"pstorage/internal/dhchap"
 )
 
 const chapPage = "/targets"
@@ -17,7 +18,7 @@ var (
 	chapUser      = Field{Name: "user", Kind: Given, Flag: "-u"}
 	chapPasswords = []Field{
 		{Name: "password", Label: "Password", Kind: Secret, Hint: "12 to 255 bytes. Windows initiators accept at most 16. " +
-			`For NVMe, enter a secret from "nvme gen-dhchap-key".`},
+			"For NVMe, enter a secret from " + dhchap.Generator + "."},
 		{Name: "again", Label: "Confirm password", Kind: Secret},
 	}
 )

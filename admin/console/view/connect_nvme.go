@@ -10,11 +10,11 @@ func linuxNVMe(w Way) []Instruction {
 	for _, portal := range w.Addresses {
 		host, port, _ := net.SplitHostPort(portal)
 		words := []string{"-a", host, "-s", port, "-n", w.Name}
-		if w.Account != "" {
-			words = append(words, "--dhchap-secret", "SECRET")
+		if w.Account != "" { // only the short options have the same names in nvme-cli 2 and 3
+			words = append(words, "-S", "SECRET")
 		}
 		if w.Mutual != "" {
-			words = append(words, "--dhchap-ctrl-secret", "CTRL_SECRET")
+			words = append(words, "-C", "CTRL_SECRET")
 		}
 		s.add("nvme connect -t tcp --ctrl-loss-tmo -1", words...)
 	}

@@ -12,6 +12,7 @@ import (
 	"pstorage/admin"
 	"pstorage/admin/views"
 	"pstorage/cli/cmdutil"
+	"pstorage/internal/dhchap"
 	"pstorage/internal/nqn"
 	"pstorage/meta/fsm"
 )
@@ -52,7 +53,7 @@ var nvmeTerms = strings.NewReplacer(
 	"CHAP", "DH-HMAC-CHAP", "logged in", "connected", "log in", "connect",
 )
 
-const secretHelp = `The password is a secret from "nvme gen-dhchap-key".`
+const secretHelp = "The password is a secret from\n" + dhchap.Generator + "."
 
 // nvmeDifferences has what the help of an iscsi command does not tell about its counterpart.
 var nvmeDifferences = map[string]string{
