@@ -30,6 +30,7 @@ import (
 	"google.golang.org/grpc"
 
 	"pstorage/blockstore"
+	"pstorage/internal/nvmeterms"
 	"pstorage/meta/client"
 	"pstorage/meta/metapb"
 	"pstorage/meta/networks"
@@ -169,7 +170,7 @@ func (c *Client) do(ctx context.Context, what string, f func(context.Context, *C
 
 func (c *Client) notify(kind NoticeKind, format string, args ...any) {
 	if c.config.Notify != nil {
-		c.config.Notify(Notice{kind, fmt.Sprintf(format, args...)})
+		c.config.Notify(Notice{kind, nvmeterms.Message(fmt.Sprintf(format, args...))})
 	}
 }
 

@@ -10,6 +10,7 @@ import (
 	"google.golang.org/grpc/status"
 
 	"pstorage/admin/size"
+	"pstorage/internal/nvmeterms"
 	"pstorage/internal/reason"
 	"pstorage/meta/fsm"
 	"pstorage/meta/metapb"
@@ -39,7 +40,7 @@ type Error struct {
 	Err  error
 }
 
-func (e *Error) Error() string { return e.Err.Error() }
+func (e *Error) Error() string { return nvmeterms.Message(e.Err.Error()) }
 func (e *Error) Unwrap() error { return e.Err }
 
 // QuotaError is the cause of an error with the code Refused if a quota would be exceeded.

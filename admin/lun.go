@@ -13,6 +13,7 @@ import (
 	"pstorage/admin/attr"
 	"pstorage/admin/size"
 	"pstorage/admin/views"
+	"pstorage/internal/nqn"
 	"pstorage/meta/metapb"
 	"pstorage/meta/targetpb"
 	"pstorage/ploop/descriptor"
@@ -185,7 +186,7 @@ func (c *Client) AddLUN(ctx context.Context, target string, number uint32, o Add
 		t, err := callTargets(ctx, c, fmt.Sprintf("add LUN %d to %s", number, iqn), targetpb.TargetsClient.AddLun, r)
 		if i := slices.IndexFunc(t.GetLuns(), func(l *targetpb.Lun) bool { return l.GetNumber() == number }); i >= 0 {
 			warnOfBlocked(c, t, t.Luns[i])
-			if number >= firstFlatLUN {
+			if number >= firstFlatLUN && !nqn.Is(iqn) {
 				c.notify(Warning, "Linux and libvirt show LUN %d as %d, because SCSI encodes numbers above 255 differently, and Windows "+
 					"does not show it; prefer a lower number", number, flatAddressing+number)
 			}

@@ -15,6 +15,7 @@ import (
 
 	"pstorage/admin/views"
 	"pstorage/internal/nqn"
+	"pstorage/internal/nvmeterms"
 	"pstorage/meta/fsm"
 	"pstorage/meta/targetpb"
 	"pstorage/target/iscsi"
@@ -78,6 +79,9 @@ func (c *Client) onTarget(name string, f func(iqn string, host Host) (*targetpb.
 		return view, err
 	}
 	t, err := f(name, host)
+	if nqn.Is(name) {
+		err = nvmeterms.Error(err)
+	}
 	if err != nil {
 		return view, err
 	}

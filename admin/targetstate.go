@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"pstorage/admin/views"
+	"pstorage/internal/nvmeterms"
 	"pstorage/internal/retry"
 	"pstorage/meta/fsm"
 	"pstorage/meta/networks"
@@ -47,8 +48,8 @@ func (c *Client) StartTarget(ctx context.Context, name string, wait TargetWait) 
 	}
 	for _, p := range t.Portals {
 		if ip, err := networks.IPOf(p.Address); err == nil && !ip.IsLoopback() {
-			c.notify(Warning, "any initiator that can reach %s can access the target's LUNs; restrict access with a CHAP "+
-				"account or a list of initiators", p.Address)
+			c.notify(Warning, nvmeterms.For(t.IQN, "any initiator that can reach %s can access the target's LUNs; restrict access with a CHAP "+
+				"account or a list of initiators"), p.Address)
 			break
 		}
 	}

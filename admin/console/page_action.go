@@ -99,8 +99,9 @@ func (c *Console) showForm(p *page, code int, a *action.Action, values url.Value
 		show(p, ownForm{a, code, values, a.Line(p.site(), values), problem})
 		return
 	}
+	a, fields := a.Describe(values, form.Fields)
 	data := formData{Action: a, Volume: values.Get("volume"), Line: a.Line(p.site(), values), Problem: cmp.Or(problem, unprepared), Plan: form.Plan, Back: "/"}
-	for _, f := range form.Fields {
+	for _, f := range fields {
 		switch e := (entry{f, f.Shown(values.Get(f.Name)), first(values[f.Name], action.MaxSelection+1)}); {
 		case f.Kind == action.Secret:
 			data.Fields = append(data.Fields, entry{Field: f})

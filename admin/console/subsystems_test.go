@@ -28,6 +28,9 @@ func TestPagesFollowTheProtocolOfATarget(t *testing.T) {
 		{c.target, "name=" + subsystem, "pstorage nvme list -t " + subsystem, "iSCSI"},
 		{c.target, "name=nqn.2020-01.old", "pstorage iscsi list -t iqn.", "NVMe"},
 		{c.volume, "name=db&tab=connect", "DH-HMAC-CHAP secret of account in", "the password of"},
+		{c.target, "name=" + subsystem, "Namespace 1", "LUN"},
+		{c.target, "name=" + subsystem, "Allowed hosts", "nitiator"},
+		{c.volume, "name=db&tab=connect", "The subsystem is not running", "dhchap"},
 		{c.line, "target=" + subsystem + "&lun=1", "pstorage nvme ns-del -t " + subsystem, "iscsi"},
 		{c.line, "target=nqn.2020-01.Old&lun=1", "pstorage iscsi lun-del -t iqn.2014-04.com.pstorage:nqn.2020-01.old", "nvme"},
 	} {

@@ -8,6 +8,7 @@ import (
 
 	"pstorage/internal/catalog"
 	"pstorage/internal/english"
+	"pstorage/internal/nvmeterms"
 	"pstorage/meta/metapb"
 )
 
@@ -36,6 +37,9 @@ func newConditions(list []*metapb.Condition) []Condition {
 			Summary: summaryOf(c), Runbook: rowOf(c.GetCode()).RunbookPath()}
 	})
 	for i, c := range list {
+		if out[i].isOfSubsystems() {
+			out[i].useNVMeTerms()
+		}
 		if at := int(c.GetCause()); at > 0 && at <= len(list) && list[at-1].GetCause() == 0 {
 			out[i].cause, out[i].CausedBy = at, out[at-1].Condition
 		}
@@ -53,7 +57,12 @@ func rowOf(name string) catalog.Row {
 func (c Condition) Is(code catalog.Code) bool { return c.Condition == code.String() }
 
 // Meaning explains the condition's code in general. It is empty if this version does not know it.
-func (c Condition) Meaning() string { return rowOf(c.Condition).Meaning }
+func (c Condition) Meaning() string {
+	if c.isOfSubsystems() {
+		return nvmeterms.Reword(rowOf(c.Condition).Meaning)
+	}
+	return rowOf(c.Condition).Meaning
+}
 
 // summaryOf composes the summary if the leader is too old to send one.
 func summaryOf(c *metapb.Condition) string {

@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"pstorage/admin/size"
+	"pstorage/internal/nvmeterms"
 	"pstorage/meta/metapb"
 )
 
@@ -28,7 +29,7 @@ type Event struct {
 func NewEvent(e *metapb.Event) Event {
 	return Event{
 		Number: e.GetNumber(), Time: time.UnixMilli(e.GetTimeUnixMs()).UTC(), System: e.GetSystem(), Severity: strings.ToLower(e.GetSeverity().String()),
-		Event: e.GetCode(), Message: e.GetMessage(), Kind: e.GetKind(), Objects: append([]string{}, e.GetObjects()...),
+		Event: e.GetCode(), Message: nvmeterms.Message(e.GetMessage()), Kind: e.GetKind(), Objects: append([]string{}, e.GetObjects()...),
 		Count: e.GetCount(), First: time.UnixMilli(e.GetFirstUnixMs()).UTC(), Ended: e.GetEnded(), Stands: e.GetStands(),
 	}
 }

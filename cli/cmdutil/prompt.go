@@ -10,12 +10,14 @@ import (
 	"strings"
 
 	"pstorage/admin"
+	"pstorage/internal/nvmeterms"
 	"pstorage/internal/smallfile"
 )
 
 // Confirm asks before something is destroyed. Without a terminal nobody can answer, so it fails;
 // the message still says what would be lost.
 func (env *Env) Confirm(question, flags string) error {
+	question = nvmeterms.Message(question)
 	if !env.Interactive {
 		fmt.Fprintln(env.Err, question)
 		return Coded(ExitRefused, fmt.Errorf("not confirmed, and there is no terminal to prompt on; use %s to proceed", flags))

@@ -12,6 +12,8 @@ import (
 
 	"pstorage/admin/size"
 	"pstorage/admin/views"
+	"pstorage/internal/nqn"
+	"pstorage/internal/nvmeterms"
 )
 
 // ExportFileText writes the view.
@@ -92,7 +94,11 @@ func LUNSnapshotTable(w io.Writer, snapshots []views.Snapshot, several bool) err
 	if several {
 		first = 0
 	}
-	return List(w, []string{">LUN", "CREATED", "C", "UUID", "PARENT_UUID"}[first:], snapshots, func(s views.Snapshot) []string {
+	number := ">LUN"
+	if len(snapshots) > 0 && nqn.Is(snapshots[0].Target) {
+		number = ">NAMESPACE"
+	}
+	return List(w, []string{number, "CREATED", "C", "UUID", "PARENT_UUID"}[first:], snapshots, func(s views.Snapshot) []string {
 		return []string{lunOf(s), utcText(s.Created), yesNo(s.Current, "*", ""), s.UUID, s.Parent}[first:]
 	})
 }
@@ -107,7 +113,7 @@ func lunOf(s views.Snapshot) string {
 // LUNSnapshotText writes all details of a snapshot in the format of the administrator's guide.
 func LUNSnapshotText(w io.Writer, s views.Snapshot) error {
 	s = OneLine(s)
-	_, err := fmt.Fprintf(w, "Target: %s\nLUN: %s\nCreated: %s\nParent: %s\nDescription: %s\n",
+	_, err := fmt.Fprintf(w, nvmeterms.For(s.Target, "Target: %s\nLUN: %s\nCreated: %s\nParent: %s\nDescription: %s\n"),
 		s.Target, lunOf(s), utcText(s.Created), s.Parent, cmp.Or(s.Description, "None"))
 	return err
 }

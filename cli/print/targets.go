@@ -35,10 +35,16 @@ func portalsText(t views.Target) string {
 // TargetTable writes a line for each target. If some targets belong to other hosts, it adds their
 // state there.
 func TargetTable(w io.Writer, targets []views.Target) error {
-	header := []string{"IQN ", "STATUS", "LUNs", "HOST", "PORTAL(s)"}
-	if len(targets) > 0 {
-		header[0] = targets[0].KindOfName() + " "
-	}
+	return targetTable(w, targets, "IQN ", "LUNs")
+}
+
+// SubsystemTable is TargetTable for NVMe subsystems.
+func SubsystemTable(w io.Writer, targets []views.Target) error {
+	return targetTable(w, targets, "NQN ", "NAMESPACES")
+}
+
+func targetTable(w io.Writer, targets []views.Target, name, luns string) error {
+	header := []string{name, "STATUS", luns, "HOST", "PORTAL(s)"}
 	if slices.ContainsFunc(targets, isRemote) {
 		header = append(header, "STATUS THERE")
 	}
@@ -64,20 +70,20 @@ func TargetText(w io.Writer, t views.Target) error {
 			fmt.Fprintf(&text, " %-12s %s\n", name+":", value)
 		}
 	}
-	fmt.Fprintf(&text, "Target %s:\n", t.IQN)
+	fmt.Fprintf(&text, "%s %s:\n", t.Label("Target"), t.IQN)
 	line("Portals", portalsText(t))
-	line("Shared", yesNo(t.SharedAddress != "", "with all targets at "+t.SharedAddress, ""))
+	line("Shared", yesNo(t.SharedAddress != "", "with all "+t.Say("targets")+" at "+t.SharedAddress, ""))
 	line("Status", t.Status+yesNo(isRemote(t), " ("+t.State+")", ""))
-	line("Failure", t.Failure)
+	line("Failure", t.Say(t.Failure))
 	line("Registered", yesNo(t.Registered, "yes", "no"))
 	line("Host", orDash(t.Host))
 	line("Account", t.Account)
 	line("Mutual", t.Mutual)
-	line("Initiators", strings.Join(t.Initiators, ", "))
+	line(yesNo(t.IsSubsystem(), "Allowed", "Initiators"), strings.Join(t.Initiators, ", "))
 	line("Comment", t.Comment)
 	for _, l := range t.LUNs {
-		fmt.Fprintf(&text, " LUN: %3d, Size: %8s, Used: %6s, Online: %s%s\n", l.Number, inMebi(l.Size), inMebi(l.TotalUsed()), yesNo(l.Online, "Yes", "No"),
-			lunOrigin(l)+lunAccess(l))
+		fmt.Fprintf(&text, " %s: %3d, Size: %8s, Used: %6s, Online: %s%s\n", t.Label("LUN"), l.Number, inMebi(l.Size), inMebi(l.TotalUsed()),
+			yesNo(l.Online, "Yes", "No"), lunOrigin(l)+lunAccess(l))
 	}
 	_, err := io.WriteString(w, text.String())
 	return err
@@ -133,15 +139,22 @@ func SessionTable(w io.Writer, sessions []views.Session) error {
 	})
 }
 
+// ControllerTable is SessionTable for an NVMe subsystem.
+func ControllerTable(w io.Writer, sessions []views.Session) error {
+	return List(w, []string{"HOST", "ADDRESS", "SINCE (UTC)", "ACCOUNT", "PORTAL", "CONTROLLER"}, sessions, func(s views.Session) []string {
+		return []string{s.Initiator, s.Address, utcText(s.Since), orDash(s.Account), s.Portal, s.Controller()}
+	})
+}
+
 // Connected lists the initiators that prevent the stop of a target.
 func Connected(w io.Writer, t views.Target) error {
 	t = OneLine(t)
 	var text strings.Builder
-	text.WriteString("initiators still connected\n")
+	text.WriteString(t.Say("initiators still connected\n"))
 	for _, s := range t.Sessions {
-		fmt.Fprintf(&text, " Initiator:   %s (%s)\n", s.Initiator, views.HostOf(s.Address))
+		fmt.Fprintf(&text, " %s:   %s (%s)\n", t.Label("Initiator"), s.Initiator, views.HostOf(s.Address))
 	}
-	fmt.Fprintf(&text, "Unable to stop target %s\n", t.IQN)
+	fmt.Fprintf(&text, t.Say("Unable to stop target %s\n"), t.IQN)
 	_, err := io.WriteString(w, text.String())
 	return err
 }
@@ -150,9 +163,9 @@ func Connected(w io.Writer, t views.Target) error {
 func InUse(w io.Writer, lun uint32, t views.Target) error {
 	t = OneLine(t)
 	var text strings.Builder
-	fmt.Fprintf(&text, "LUN %d may be in use. These initiators are logged in to target %s:\n", lun, t.IQN)
+	fmt.Fprintf(&text, t.Label("LUN %d may be in use. These initiators are logged in to target %s:\n"), lun, t.IQN)
 	for _, s := range t.Sessions {
-		fmt.Fprintf(&text, " Initiator:   %s (%s), since %s UTC\n", s.Initiator, views.HostOf(s.Address), utcText(s.Since))
+		fmt.Fprintf(&text, " %s:   %s (%s), since %s UTC\n", t.Label("Initiator"), s.Initiator, views.HostOf(s.Address), utcText(s.Since))
 	}
 	_, err := io.WriteString(w, text.String())
 	return err

@@ -31,6 +31,7 @@ import (
 
 	"pstorage/admin"
 	"pstorage/internal/nqn"
+	"pstorage/internal/nvmeterms"
 	"pstorage/internal/shell"
 )
 
@@ -224,7 +225,24 @@ func fill(pattern string, values url.Values, escape func(string) string) string 
 }
 
 // Heading returns the title with the values in it.
-func (a *Action) Heading(values url.Values) string { return fill(a.Title, values, strings.TrimSpace) }
+func (a *Action) Heading(values url.Values) string {
+	return fill(nvmeterms.For(values.Get(target.Name), a.Title), values, strings.TrimSpace)
+}
+
+// Describe returns the action and the fields of its form in the terms of the target's protocol.
+func (a *Action) Describe(values url.Values, fields []Field) (*Action, []Field) {
+	name, described := values.Get(target.Name), *a
+	described.About, described.Button = nvmeterms.For(name, a.About), nvmeterms.For(name, a.Button)
+	fields = slices.Clone(fields)
+	for i := range fields {
+		f := &fields[i]
+		f.Label, f.Hint = nvmeterms.Label(name, f.Label), nvmeterms.For(name, f.Hint)
+		if nqn.Is(name) && strings.HasPrefix(f.Example, "iqn.") {
+			f.Example = "nqn.2027-01.com.example:host1"
+		}
+	}
+	return &described, fields
+}
 
 // NextPage returns the page that shows the result.
 func (a *Action) NextPage(values url.Values) string {

@@ -19,6 +19,7 @@ import (
 	"pstorage/admin"
 	"pstorage/admin/size"
 	"pstorage/admin/views"
+	"pstorage/internal/nvmeterms"
 )
 
 const (
@@ -100,6 +101,7 @@ func (s State) LastLine() string { return s.Output[strings.LastIndexByte(s.Outpu
 
 // Dialog is one run of an action.
 type Dialog struct {
+	target  string // whose protocol decides the terms of its messages; empty: none
 	stop    context.CancelFunc
 	answers chan bool
 	asking  chan struct{} // gets one when a question is asked
@@ -138,6 +140,7 @@ func (l *Dialogs) Start(o Order) (*Dialog, error) {
 	d := &Dialog{stop: stop, answers: make(chan bool, 1), asking: make(chan struct{}, 1), done: make(chan struct{}),
 		state: State{ID: rand.Text(), User: o.User, Began: time.Now(), Report: o.Action.Report, Form: o.Action.formPage(o.Values),
 			Title: o.Action.Heading(o.Values), Line: o.Action.Line(o.Site, o.Values), Next: o.Action.NextPage(o.Values)}}
+	d.target = o.Values.Get(target.Name)
 	l.add(d)
 	l.running.Go(func() {
 		defer stop()
@@ -263,7 +266,7 @@ func (d *Dialog) Answer(asked int, yes bool) {
 
 func (d *Dialog) ask(ctx context.Context, question string) bool {
 	asked := 0
-	d.change(func(s *State) { s.Question, s.Asked, asked = question, s.Asked+1, s.Asked+1 })
+	d.change(func(s *State) { s.Question, s.Asked, asked = d.reword(question), s.Asked+1, s.Asked+1 })
 	select {
 	case d.asking <- struct{}{}:
 	default:
@@ -276,11 +279,13 @@ func (d *Dialog) ask(ctx context.Context, question string) bool {
 
 // log adds a message. It may have several lines, but no other control characters.
 func (d *Dialog) log(message string) {
-	for line := range strings.SplitSeq(message, "\n") {
+	for line := range strings.SplitSeq(d.reword(message), "\n") {
 		fmt.Fprintln(messages{d}, views.Printable(line))
 	}
 	d.change(func(s *State) { s.Progress = "" }) // the page shows whichever is newer
 }
+
+func (d *Dialog) reword(text string) string { return nvmeterms.For(d.target, nvmeterms.Message(text)) }
 
 // messages keeps the end of a dialog's output.
 type messages struct{ *Dialog }

@@ -12,6 +12,7 @@ import (
 	"pstorage/admin"
 	"pstorage/admin/views"
 	"pstorage/internal/english"
+	"pstorage/internal/nvmeterms"
 	"pstorage/meta/fsm"
 )
 
@@ -84,14 +85,17 @@ func (r rollback) Question() string {
 		lines = append(lines, fmt.Sprintf("LUN %d of %s stays offline.", r.lun.Number, r.target.IQN))
 	}
 	if n := len(r.initiators); n > 0 {
-		lines = append(lines, english.Capital(english.Names("initiator", r.initiators, n))+
-			english.Agree(n, " {is|are} connected, and will get I/O errors on this LUN until {it logs|they log} out and in again."))
+		effect := " {is|are} connected, and will get I/O errors on this LUN until {it logs|they log} out and in again."
+		if r.target.IsSubsystem() {
+			effect = " {is|are} connected. Linux removes the device and adds a new one, so unmount it first."
+		}
+		lines = append(lines, english.Capital(english.Names("initiator", r.initiators, n))+english.Agree(n, effect))
 	}
 	if n := len(r.stale); n > 0 {
 		lines = append(lines, english.Capital(english.Names("client", r.stale, n))+
 			english.Agree(n, " {has a stale claim|have stale claims} to earlier data, and will still be refused."))
 	}
-	return strings.Join(views.Map(lines, views.Printable), "\n\n")
+	return nvmeterms.Message(strings.Join(views.Map(lines, views.Printable), "\n\n"))
 }
 
 // checksum includes the identities, since a name may have passed to another volume or snapshot.

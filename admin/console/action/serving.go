@@ -13,7 +13,7 @@ import (
 const overNVMe = "NVMe/TCP"
 
 var protocol = Field{Name: "protocol", Label: "Protocol", Kind: Choice, Choices: []string{"", overNVMe}, None: "iSCSI", Optional: true, Unlisted: true,
-	Hint: "NVMe/TCP is a preview. It creates a subsystem, whose namespaces are shown as LUNs."}
+	Hint: "NVMe/TCP is a preview. It creates a subsystem, which has namespaces instead of LUNs."}
 
 var servingActions = []*Action{
 	{ID: "nbd-export", run: exportNBD, Title: "Export {volume} over NBD", Button: "Export",

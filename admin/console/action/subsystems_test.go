@@ -2,6 +2,7 @@ package action
 
 import (
 	"net/url"
+	"regexp"
 	"slices"
 	"strings"
 	"testing"
@@ -45,4 +46,25 @@ func TestOnlyTheChoiceOfNVMeCreatesASubsystem(t *testing.T) {
 	s.do(step{form: "serve-iscsi?volume=a&initiators=iqn.a&target=" + subsystem, code: admin.NotFound})
 	s.do(step{form: "serve-iscsi?volume=a&initiators=iqn.a&target=nqn.2020-01.old", says: "of iqn.2014-04.com.pstorage:nqn.2020-01.old"})
 	s.do(step{form: "serve-iscsi?volume=b&initiators=iqn.a&name=nqn.2020-01.new&address=127.0.0.3", says: "of iqn.2014-04.com.pstorage:nqn.2020-01.new"})
+}
+
+func TestFormsAndDialogsForASubsystemHaveTheTermsOfNVMe(t *testing.T) {
+	values := url.Values{"target": {subsystem}, "lun": {"1"}}
+	iscsiTerms := regexp.MustCompile(`(?i)\b(luns?|targets?|initiators?|iqns?|log(s|ged)? (in|out))\b`)
+	for _, a := range All() {
+		if !slices.ContainsFunc(a.Fields, func(f Field) bool { return f.Name == target.Name && f.Kind == Given }) {
+			continue
+		}
+		described, fields := a.Describe(values, a.Fields)
+		texts := []string{a.Heading(values), described.About, described.Button}
+		for _, f := range fields {
+			texts = append(texts, f.Label, f.Hint, f.Example)
+		}
+		if all := strings.Join(texts, "\n"); iscsiTerms.MatchString(all) {
+			t.Errorf("%s:\n%s", a.ID, all)
+		}
+	}
+	s := newSession(t)
+	s.doAll("create-target?name=san&protocol=NVMe/TCP&address=127.0.0.1")
+	s.do(step{form: "edit-target?addresses=127.0.0.2&target=" + subsystem, says: "updated subsystem " + subsystem})
 }

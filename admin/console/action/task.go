@@ -86,7 +86,7 @@ func (t *task) confirm(ctx context.Context, plan interface{ Question() string },
 
 // progress replaces what the dialog's page says while it runs.
 func (t *task) progress(format string, args ...any) {
-	t.dialog.change(func(s *State) { s.Progress = views.Printable(fmt.Sprintf(format, args...)) })
+	t.dialog.change(func(s *State) { s.Progress = t.dialog.reword(views.Printable(fmt.Sprintf(format, args...))) })
 }
 
 // say adds a line to the dialog's output.

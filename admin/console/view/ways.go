@@ -9,6 +9,7 @@ import (
 	"strings"
 
 	"pstorage/admin/views"
+	"pstorage/internal/nvmeterms"
 	"pstorage/meta/metapb"
 	"pstorage/target"
 	"pstorage/target/iscsi"
@@ -181,5 +182,8 @@ func withPort(address, port string) string {
 	}
 	return net.JoinHostPort(strings.Trim(address, "[]"), port)
 }
+
+// Say returns a text about the way's target in the terms of its protocol.
+func (w Way) Say(text string) string { return nvmeterms.For(w.Name, text) }
 
 func (w Way) lun() string { return strconv.FormatUint(uint64(w.LUN), 10) }

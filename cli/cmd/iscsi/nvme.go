@@ -14,6 +14,7 @@ import (
 	"pstorage/cli/cmdutil"
 	"pstorage/internal/dhchap"
 	"pstorage/internal/nqn"
+	"pstorage/internal/nvmeterms"
 	"pstorage/meta/fsm"
 )
 
@@ -25,8 +26,8 @@ func NVMeCommand(env *cmdutil.Env) *cobra.Command {
 		Long: `Export volumes as namespaces of NVMe subsystems, over TCP.
 
 A subsystem is a target with another protocol, a namespace is a LUN, and a host is an initiator. The
-commands and flags are those of "pstorage iscsi", and messages use its terms. Both protocols share
-their accounts and host groups.
+commands and flags are those of "pstorage iscsi". Both protocols share their accounts and host
+groups.
 
 The -t flag accepts a full NQN or the name after "` + nqn.Prefix + `".`,
 		Example: `  pstorage nvme create -n san1 -a 10.0.1.11@host1 -a 10.0.2.12@host2 -a 10.0.3.13@host3
@@ -44,13 +45,11 @@ The -t flag accepts a full NQN or the name after "` + nqn.Prefix + `".`,
 	return cmd
 }
 
-// nvmeTerms converts short texts of the iscsi commands. Earlier pairs take precedence.
-var nvmeTerms = strings.NewReplacer(
-	"pstorage-iscsi", "pstorage nvme", fsm.TargetPrefix, "", "lun-", "ns-",
+// nvmeCommands converts the command lines in the help of iscsi. Earlier pairs take precedence.
+var nvmeCommands = strings.NewReplacer(
+	"pstorage-iscsi", "pstorage nvme", fsm.TargetPrefix, "", "lun-", "ns-", "IQN", "NQN",
 	"iqn.1993-08.org.debian:01:", "nqn.2027-01.com.example:", "iqn.1998-01.com.vmware:", "nqn.2027-01.com.example:",
-	"head -c 12 /dev/urandom | base64", "cat host.key", "an iSCSI target", "an NVMe subsystem", "iSCSI target", "NVMe subsystem",
-	"target", "subsystem", "LUN", "namespace", "IQN", "NQN", "an initiator", "a host", "-initiator", "-initiator", "initiator", "host",
-	"CHAP", "DH-HMAC-CHAP", "logged in", "connected", "log in", "connect",
+	"head -c 12 /dev/urandom | base64", "cat host.key",
 )
 
 const secretHelp = "The password is a secret from\n" + dhchap.Generator + "."
@@ -67,10 +66,12 @@ var nvmeDifferences = map[string]string{
 
 func translate(cmd *cobra.Command) {
 	name := cmd.Name()
-	cmd.Use, cmd.Short, cmd.Example = nvmeTerms.Replace(cmd.Use), nvmeTerms.Replace(cmd.Short), nvmeTerms.Replace(cmd.Example)
+	cmd.Use, cmd.Short, cmd.Example = nvmeCommands.Replace(cmd.Use), nvmeterms.Reword(cmd.Short), nvmeCommands.Replace(cmd.Example)
 	cmd.Long = strings.TrimSpace(fmt.Sprintf("%s.\n\nFor details, see \"pstorage iscsi %s --help\".\n%s", cmd.Short, name, nvmeDifferences[name]))
-	cmd.Aliases = views.Map(cmd.Aliases, nvmeTerms.Replace)
-	cmd.Flags().VisitAll(func(f *pflag.Flag) { f.Usage = nvmeTerms.Replace(f.Usage) })
+	cmd.Aliases = views.Map(cmd.Aliases, nvmeCommands.Replace)
+	cmd.Flags().VisitAll(func(f *pflag.Flag) { f.Usage = nvmeterms.Reword(nvmeCommands.Replace(f.Usage)) })
+	run := cmd.RunE
+	cmd.RunE = func(cmd *cobra.Command, args []string) error { return nvmeterms.Error(run(cmd, args)) }
 }
 
 // rewriteName changes the name of the target that a command was given.

@@ -1,6 +1,7 @@
 package iscsi_test
 
 import (
+	"regexp"
 	"strings"
 	"testing"
 
@@ -67,3 +68,29 @@ func TestTheDetailsOfATargetWarnOfALUNThatIsNotServed(t *testing.T) {
 		t.Errorf("exit %d, %s", r.Code, r.Err)
 	}
 }
+
+func TestWhatIsSaidAboutASubsystemHasTheTermsOfNVMe(t *testing.T) {
+	s := clitest.OnHost(t)
+	s.Run("", "nvme", "create", "-n", "a", "-a", "192.168.10.101")
+	say := func(line, want string) {
+		t.Helper()
+		r := s.Run("", strings.Fields("nvme "+line)...)
+		if said := r.Out + r.Err; !strings.Contains(said, want) || iscsiTerms.MatchString(said) {
+			t.Errorf("nvme %s: want %q in\n%s", line, want, said)
+		}
+	}
+	say("ns-add -t a -l 300 -s 1G", "")
+	say("ns-add -t a -s 1G", "a namespace number is required")
+	say("ns-add -t a -l 2 --volume v -s 1G", "a namespace on an existing volume")
+	say("start -t a", "any host that can reach")
+	s.Targets.Targets[0].Sessions = []*targetpb.Session{{Initiator: "nqn.2027-01.com.example:a", Isid: []byte{4: 1, 5: 2}}}
+	say("sessions -t a", " 258\n")
+	say("list", "NAMESPACES")
+	say("list -t a", "Namespace: 300")
+	say("list -t b", "subsystem nqn.2014-04.com.pstorage:b")
+	say("stop -t a", "hosts still connected")
+	say("ns-del -t a -l 300", "namespace 300")
+	say("delete -t a", "subsystem")
+}
+
+var iscsiTerms = regexp.MustCompile(`(?i)\b(iscsi|scsi|luns?|targets?|initiators?|iqn|isid|log(ged)? (in|out))\b`)

@@ -10,6 +10,7 @@ import (
 	"pstorage/admin/views"
 	"pstorage/cli/cmdutil"
 	"pstorage/cli/print"
+	"pstorage/internal/nvmeterms"
 )
 
 // lunSnapshotOptions are the flags of the commands about the snapshots of one or all LUNs.
@@ -117,7 +118,7 @@ func (o *lunSnapshotOptions) schedule(ctx context.Context, env *cmdutil.Env, cmd
 		if volumes[i], err = env.Admin().ScheduleSnapshots(ctx, l.Volume, schedule); err != nil {
 			return err
 		}
-		env.Say("snapshot schedule of LUN %d: %s", l.Number, volumes[i].Schedule.String())
+		env.Say(nvmeterms.For(luns.IQN, "snapshot schedule of LUN %d: %s"), l.Number, volumes[i].Schedule.String())
 	}
 	return env.ShowJSON(volumes, nil)
 }

@@ -13,6 +13,7 @@ import (
 	"pstorage/admin"
 	"pstorage/cli/cmdutil"
 	"pstorage/cli/print"
+	"pstorage/internal/nvmeterms"
 )
 
 // stateOptions are the flags of the commands that start, stop and place a target.
@@ -25,7 +26,7 @@ type stateOptions struct {
 func (o *stateOptions) wait(env *cmdutil.Env) admin.TargetWait {
 	return admin.TargetWait{Timeout: o.timeout, Progress: func(iqn string) {
 		if env.Interactive && !env.JSON {
-			fmt.Fprintf(env.Err, "waiting for target %s\n", iqn)
+			fmt.Fprintf(env.Err, nvmeterms.For(iqn, "waiting for target %s\n"), iqn)
 		}
 	}}
 }

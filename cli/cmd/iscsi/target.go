@@ -11,6 +11,7 @@ import (
 	"pstorage/admin/views"
 	"pstorage/cli/cmdutil"
 	"pstorage/cli/print"
+	"pstorage/internal/nqn"
 )
 
 // targetOptions are the flags of create and set.
@@ -180,6 +181,9 @@ func runList(ctx context.Context, env *cmdutil.Env, cmd *cobra.Command, target s
 		return cmdutil.Show(env, t, err, print.TargetText)
 	}
 	all, err := listTargets(ctx, env.Admin(), cmd)
+	if isNVMe(cmd) {
+		return cmdutil.Show(env, all, err, print.SubsystemTable)
+	}
 	return cmdutil.Show(env, all, err, print.TargetTable)
 }
 
@@ -200,6 +204,9 @@ its CHAP account and the portal that it uses.`,
 func runSessions(ctx context.Context, env *cmdutil.Env, target string) error {
 	sessions, err := env.Admin().TargetSessions(ctx, target)
 	warnOfSessions(env, sessions)
+	if nqn.Is(target) {
+		return cmdutil.Show(env, sessions, err, print.ControllerTable)
+	}
 	return cmdutil.Show(env, sessions, err, print.SessionTable)
 }
 

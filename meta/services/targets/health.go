@@ -4,6 +4,8 @@ import (
 	"slices"
 
 	"pstorage/internal/catalog"
+	"pstorage/internal/nqn"
+	"pstorage/internal/nvmeterms"
 	"pstorage/meta/fsm"
 	"pstorage/meta/monitoring/health"
 	"pstorage/meta/targetpb"
@@ -12,6 +14,7 @@ import (
 // Failures reports, for the cluster's health, the targets that should run and do not: their
 // initiators wait.
 func (s *Service) Failures(v *fsm.View, add func(health.Condition)) {
+	add = inOwnTerms(add)
 	targets := v.Targets()
 	s.exposures(v, targets, add)
 	for _, t := range targets {
@@ -40,6 +43,18 @@ func (s *Service) Failures(v *fsm.View, add func(health.Condition)) {
 			c.Code, c.Severity, c.What = catalog.TargetPortalDown, health.Degraded, "{has|have} portals that are down on host "+name+": "+failure
 		default:
 			continue
+		}
+		add(c)
+	}
+}
+
+// inOwnTerms rewords the conditions of subsystems, which also keeps them from being merged with
+// those of iSCSI targets.
+func inOwnTerms(add func(health.Condition)) func(health.Condition) {
+	return func(c health.Condition) {
+		if c.Kind == health.Target && nqn.Is(c.Object) {
+			c = c.WithDefaults()
+			c.What, c.Advice = nvmeterms.Reword(c.What), nvmeterms.Reword(c.Advice)
 		}
 		add(c)
 	}
