@@ -105,7 +105,7 @@ const noSpaceFlag = "fail-on-nospace"
 func RoomFlag(cmd *cobra.Command, wait *time.Duration) {
 	cmd.Flags().DurationVar(wait, noSpaceFlag, DefaultRoomWait,
 		"when the cluster is full, fail writes after `TIME` (--fail-on-nospace=5m), or immediately if the flag has no value; "+
-			"without the flag, mapped devices wait until there is space")
+			"without the flag, mapped devices and NVMe hosts wait until there is space")
 	cmd.Flags().Lookup(noSpaceFlag).NoOptDefVal = "0s"
 }
 

@@ -45,9 +45,9 @@ func TargetCommand(env *cmdutil.Env) *cobra.Command {
 	cmd := &cobra.Command{
 		Use: "targetd", Short: "Serve the cluster's volumes over NBD, iSCSI and vhost-user-blk",
 		Long: `Run the NBD and iSCSI front ends until SIGTERM. The daemon serves all volumes at the addresses given
-with --nbd and --iscsi. It also serves the iSCSI targets registered on this host (see "pstorage
-iscsi") at their own addresses, and the sockets created with "pstorage vhost export". A volume is
-opened when a client first uses it.
+with --nbd and --iscsi. It also serves the iSCSI targets and NVMe subsystems registered on this host
+at their own addresses, and the sockets created with "pstorage vhost export". A volume is opened
+when a client first uses it.
 
 If the cluster has front networks (net.front), an address can be a network name, or "front" for all
 of them, with an optional :PORT. The name stands for this host's address in that network. Such a
