@@ -5,7 +5,7 @@ put() { echo $2 | dd of=$(map $1) bs=4096 seek=$block conv=sync,nocreat oflag=di
 
 has() { # LUN WORD
     local found
-    read -r found < <(dd if=$(map $1) bs=4096 skip=$block count=1 iflag=direct status=none)
+    found=$(dd if=$(map $1) bs=4096 skip=$block count=1 iflag=direct status=none | head -n 1) # Debian 11 has no /dev/fd here
     [ "$found" = $2 ] || { echo "found '$found'"; return 1; }
 }
 
