@@ -45,7 +45,7 @@ func phrasePattern() *regexp.Regexp {
 	return regexp.MustCompile(`\b(?:` + strings.Join(all, "|") + `)\b`)
 }
 
-// Reword returns a text about a subsystem with the words and commands of NVMe. Names stay as they are.
+// Reword gives a text about a subsystem the words and commands of NVMe. Names stay as they are.
 func Reword(text string) string {
 	var out strings.Builder
 	done := 0

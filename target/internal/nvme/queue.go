@@ -202,7 +202,7 @@ func (q *queue) handlePDUs() error {
 	return nil
 }
 
-// consume handles a PDU or a piece of data. It returns the size of that, or 0 if it needs more bytes.
+// consume handles a PDU or a piece of data. It returns its size, or 0 if it needs more bytes.
 func (q *queue) consume(b []byte) (int, error) {
 	if q.incoming.command != nil {
 		return q.receiveData(b), nil
