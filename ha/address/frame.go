@@ -223,7 +223,7 @@ func parseAdvertisement(message []byte) (claim, bool) {
 // answer is a neighbour's answer to a question for its MAC address.
 type answer struct {
 	from station    // its MAC address is nil if the answer leaves it out
-	to   netip.Addr // who has asked; not valid: this host, as nobody else's answers arrive
+	to   netip.Addr // the address that has asked
 }
 
 // parseARPAnswer returns the answer in an ARP frame without the Ethernet header.
@@ -235,11 +235,12 @@ func parseARPAnswer(packet []byte) (answer, bool) {
 	return answer{station(c), netip.AddrFrom4([4]byte(packet[24:]))}, true
 }
 
-// parseSolicited returns the answer in a neighbour advertisement without the IPv6 header.
-func parseSolicited(message []byte) (answer, bool) {
+// parseSolicited returns the answer in a neighbour advertisement without the IPv6 header, which
+// has the destination to.
+func parseSolicited(message []byte, to netip.Addr) (answer, bool) {
 	if len(message) < 24 || message[0] != neighbourAdvertisement || message[4]&flagSolicited == 0 {
 		return answer{}, false
 	}
 	c, _ := parseAdvertisement(message)
-	return answer{from: station{netip.AddrFrom16([16]byte(message[8:])), c.mac}}, true
+	return answer{station{netip.AddrFrom16([16]byte(message[8:])), c.mac}, to}, true
 }

@@ -81,7 +81,8 @@ func FuzzClaims(f *testing.F) {
 				t.Errorf("%x: half a claim: %v", packet, c)
 			}
 		}
-		for _, parse := range []func([]byte) (answer, bool){parseARPAnswer, parseSolicited} {
+		solicited := func(message []byte) (answer, bool) { return parseSolicited(message, allNodes) }
+		for _, parse := range []func([]byte) (answer, bool){parseARPAnswer, solicited} {
 			if a, ok := parse(packet); ok && (!a.from.ip.IsValid() || a.from.mac != nil && len(a.from.mac) != 6) {
 				t.Errorf("%x: half an answer: %v", packet, a)
 			}

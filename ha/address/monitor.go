@@ -28,18 +28,7 @@ const (
 // Watch has the host ask its peers from now on, in each of its subnets that has some. links are
 // those that Links has returned. One of the host's own addresses stands for the routers of its
 // subnet, once they are known.
-func (n *Network) Watch(links []Link, peers []netip.Addr) {
-	peers = slices.Clone(peers)
-	for _, l := range links {
-		for _, own := range l.Subnets {
-			if i := slices.Index(peers, own.Addr()); i >= 0 {
-				peers = slices.Replace(peers, i, i+1, n.routers.in(own)...)
-			}
-		}
-	}
-	slices.SortFunc(peers, netip.Addr.Compare)
-	n.monitor.watch(links, slices.Compact(peers))
-}
+func (n *Network) Watch(links []Link, peers []netip.Addr) { n.monitor.watch(links, peers) }
 
 // Isolated reports whether nobody has answered this host for over a second in the subnet of one of
 // its own addresses. It is false for subnets that are not watched.
@@ -56,8 +45,8 @@ type prober interface {
 	neighbours(index int, subnet netip.Prefix) []station
 	// portTo returns the bridge port by which an interface reaches a MAC address; 0: unknown.
 	portTo(l Link, mac net.HardwareAddr) int
-	// isRouter reports whether a host is a gateway in the subnet of one of this host's addresses.
-	isRouter(own netip.Prefix, ip netip.Addr) bool
+	// routersOf returns the gateways of one of this host's addresses. It does not wait.
+	routersOf(l Link, own netip.Prefix) []netip.Addr
 }
 
 // monitor finds out whether anybody answers in this host's subnets.
@@ -98,7 +87,7 @@ func (m *monitor) watch(links []Link, peers []netip.Addr) {
 	m.subnets = map[netip.Prefix]*subnet{}
 	for _, l := range links {
 		for _, own := range l.Subnets {
-			inside := slices.DeleteFunc(slices.Clone(peers), func(ip netip.Addr) bool { return !own.Contains(ip) })
+			inside := m.peersOf(l, own, peers, before[own])
 			if len(inside) == 0 || l.MAC == nil || l.Port || !l.Up {
 				continue
 			}
@@ -109,6 +98,20 @@ func (m *monitor) watch(links []Link, peers []netip.Addr) {
 			m.subnets[own].links = append(m.subnets[own].links, l)
 		}
 	}
+}
+
+// peersOf returns the hosts to ask from one of this host's addresses. before may be nil.
+func (m *monitor) peersOf(l Link, own netip.Prefix, all []netip.Addr, before *subnet) []netip.Addr {
+	peers := slices.DeleteFunc(slices.Clone(all), func(ip netip.Addr) bool { return !own.Contains(ip) || l.Owns(ip) })
+	if slices.Contains(all, own.Addr()) {
+		peers = append(peers, m.prober.routersOf(l, own)...)
+		// A route from a router advertisement expires while the link is dead, which is no recovery.
+		if len(peers) == 0 && before != nil && before.unanswered > isolatedAfter {
+			return slices.DeleteFunc(slices.Clone(before.peers), func(ip netip.Addr) bool { return !ip.IsLinkLocalUnicast() })
+		}
+	}
+	slices.SortFunc(peers, netip.Addr.Compare)
+	return slices.Compact(peers)
 }
 
 func (m *monitor) isolated(own netip.Prefix) bool {
@@ -184,7 +187,8 @@ func (m *monitor) receive(a answer) {
 	defer m.mu.Unlock()
 	for own, s := range m.subnets {
 		isPeer := slices.Contains(s.peers, a.from.ip)
-		if !own.Contains(a.from.ip) || a.to.IsValid() && a.to != own.Addr() || len(s.peers) > 1 && !isPeer {
+		isNeighbour := len(s.peers) == 1 && own.Contains(a.from.ip)
+		if a.to != own.Addr() || !isPeer && !isNeighbour { // routers on two links may have the same address
 			continue
 		}
 		from, bridged := station{a.from.ip, bytes.Clone(a.from.mac)}, slices.ContainsFunc(s.links, hasGuests)
@@ -247,7 +251,7 @@ func (m *monitor) judge(own netip.Prefix, l Link, from station, by int) {
 		if s.reachedPeer = true; i >= 0 && l.ports[i].kind == vethPort {
 			m.uplinks[by] = true
 		}
-	case i >= 0 && m.isUplink(l.ports[i]), i < 0 && m.prober.isRouter(own, from.ip), hostOnly && !s.reachedPeer:
+	case i >= 0 && m.isUplink(l.ports[i]), i < 0 && slices.Contains(m.prober.routersOf(l, own), from.ip), hostOnly && !s.reachedPeer:
 		m.count(own, s, from)
 	}
 }

@@ -43,7 +43,12 @@ func (s *fakeSubnet) neighbours(int, netip.Prefix) []station { return []station{
 
 func (s *fakeSubnet) portTo(_ Link, mac net.HardwareAddr) int { return s.ports[mac.String()] }
 
-func (s *fakeSubnet) isRouter(_ netip.Prefix, ip netip.Addr) bool { return ip == s.gateway }
+func (s *fakeSubnet) routersOf(Link, netip.Prefix) []netip.Addr {
+	if !s.gateway.IsValid() {
+		return nil
+	}
+	return []netip.Addr{s.gateway}
+}
 
 // rounds lets some rounds pass in which these hosts answer when they are asked.
 func (s *fakeSubnet) rounds(count int, alive ...station) {

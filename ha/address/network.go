@@ -84,7 +84,7 @@ func Open(log *slog.Logger) (_ *Network, err error) {
 	if err := n.openIPv6(); err != nil {
 		log.Info("IPv6 is unavailable on this host", "error", err)
 	}
-	n.listen(n.packets, ethernetHeader, parseARP, parseARPAnswer)
+	n.listen(n.packets, ethernetHeader, parseARP, func(packet []byte, _ netip.Addr) (answer, bool) { return parseARPAnswer(packet) })
 	n.listen(n.icmp, 0, parseAdvertisement, parseSolicited)
 	n.running.Go(n.monitor.run)
 	n.running.Go(func() { n.routers.run(n.monitor.done, n.readGateways) })
@@ -125,24 +125,26 @@ func (n *Network) Close() error {
 }
 
 // listen tells each held address of the claims of others to it, and the monitor of answers.
-func (n *Network) listen(file *os.File, skip int, claims func([]byte) (claim, bool), answers func([]byte) (answer, bool)) {
+func (n *Network) listen(file *os.File, skip int, claims func([]byte) (claim, bool), answers func([]byte, netip.Addr) (answer, bool)) {
 	if file == nil {
 		return
 	}
 	n.running.Go(func() {
 		buffer := make([]byte, 2048)
 		for {
-			size, err := file.Read(buffer)
-			if errors.Is(err, os.ErrClosed) {
+			packet, to, err := readPacket(file, buffer)
+			select {
+			case <-n.monitor.done: // Close stops the monitor before it closes the sockets
 				return
+			default:
 			}
-			if err != nil || size < skip { // a link went down
+			if err != nil || len(packet) < skip { // a link went down
 				continue
 			}
-			if c, ok := claims(buffer[skip:size]); ok {
+			if c, ok := claims(packet[skip:]); ok {
 				n.receive(c)
 			}
-			if a, ok := answers(buffer[skip:size]); ok {
+			if a, ok := answers(packet[skip:], to); ok {
 				n.monitor.receive(a)
 			}
 		}

@@ -1,7 +1,9 @@
 package address
 
 import (
+	"cmp"
 	"errors"
+	"net/netip"
 	"os"
 
 	"golang.org/x/sys/unix"
@@ -29,10 +31,34 @@ func advertisements() (*os.File, error) {
 		filter.Data[i] = ^uint32(0)
 	}
 	filter.Data[neighbourAdvertisement/32] &^= 1 << (neighbourAdvertisement % 32)
-	if err := unix.SetsockoptICMPv6Filter(int(file.Fd()), protocolICMPv6, unix.ICMPV6_FILTER, &filter); err != nil {
+	fd := int(file.Fd())
+	err = errors.Join(unix.SetsockoptICMPv6Filter(fd, protocolICMPv6, unix.ICMPV6_FILTER, &filter),
+		unix.SetsockoptInt(fd, unix.IPPROTO_IPV6, unix.IPV6_RECVPKTINFO, 1))
+	if err != nil {
 		return nil, errors.Join(err, file.Close())
 	}
 	return file, nil
+}
+
+// readPacket waits for a packet. to is its destination if the socket is from advertisements.
+func readPacket(file *os.File, buffer []byte) (packet []byte, to netip.Addr, err error) {
+	raw, err := file.SyscallConn()
+	if err != nil {
+		return nil, to, err
+	}
+	var size, controlSize int
+	control := make([]byte, unix.CmsgSpace(unix.SizeofInet6Pktinfo))
+	waitErr := raw.Read(func(fd uintptr) bool {
+		size, controlSize, _, _, err = unix.Recvmsg(int(fd), buffer, control, 0)
+		return !errors.Is(err, unix.EAGAIN)
+	})
+	if err = cmp.Or(waitErr, err); err != nil {
+		return nil, to, err
+	}
+	if controlSize == len(control) { // in6_pktinfo begins with the address
+		to = netip.AddrFrom16([16]byte(control[unix.CmsgLen(0):]))
+	}
+	return buffer[:size], to, nil
 }
 
 // sendTo sends a packet at once, or fails.

@@ -166,7 +166,7 @@ func (n *Network) portTo(l Link, mac net.HardwareAddr) int {
 	return l.stack.portTo(l.Index, mac, n.forward)
 }
 
-// isRouter implements prober.
-func (n *Network) isRouter(own netip.Prefix, ip netip.Addr) bool {
-	return slices.Contains(n.routers.in(own), ip)
+// routersOf implements prober.
+func (n *Network) routersOf(l Link, own netip.Prefix) []netip.Addr {
+	return n.routers.of(l, own)
 }
