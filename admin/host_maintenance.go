@@ -123,8 +123,8 @@ func (c *Client) awaitHost(ctx context.Context, host string, progress func(strin
 	}
 }
 
-// AwaitMaintenance waits until resources and leadership have left a host in maintenance, for at
-// most limit. progress may be nil.
+// AwaitMaintenance waits until a host in maintenance can be shut down, for at most limit: resources
+// and leadership have left it, and the other hosts can do without it. progress may be nil.
 func (c *Client) AwaitMaintenance(ctx context.Context, host string, limit time.Duration, progress func(string)) error {
 	began := time.Now()
 	return c.awaitHost(ctx, host, progress, func(h *metapb.HostInfo) (string, error) {
@@ -133,7 +133,7 @@ func (c *Client) AwaitMaintenance(ctx context.Context, host string, limit time.D
 		case h.Mode != metapb.HostInfo_MAINTENANCE:
 			return "", Errorf(Refused, "host %s is no longer in maintenance", h.Name)
 		case text != "" && time.Since(began) > limit:
-			return "", Errorf(Unavailable, "host %s is in maintenance, but the cluster is still %s after %v", h.Name, text, limit)
+			return "", Errorf(Unavailable, "host %s is in maintenance, but after %v the cluster is still %s", h.Name, limit, text)
 		}
 		return text, nil
 	})
@@ -164,6 +164,8 @@ func waitingFor(h *metapb.HostInfo) string {
 		return "moving " + english.Names("resource", h.Resources, len(h.Resources))
 	case !inService && slices.ContainsFunc(h.Daemons, (*metapb.HostDaemon).GetLeader):
 		return "moving the metadata leader"
+	case len(h.GetObstacles()) > 0:
+		return "waiting until I/O can continue without the host: " + strings.Join(h.Obstacles, "; ")
 	case inService && notUp(h) != "":
 		return "waiting for " + notUp(h)
 	case inService && h.GetMissingReplicas() > 0:

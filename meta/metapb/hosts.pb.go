@@ -347,6 +347,7 @@ type HostInfo struct {
 	Resources       []string `protobuf:"bytes,20,rep,name=resources,proto3" json:"resources,omitempty"`                                     // HA resources that run on it, or have left it and are still starting
 	Attached        []string `protobuf:"bytes,21,rep,name=attached,proto3" json:"attached,omitempty"`                                       // paths of the volumes that are attached to it
 	MissingReplicas uint64   `protobuf:"varint,22,opt,name=missing_replicas,json=missingReplicas,proto3" json:"missing_replicas,omitempty"` // chunks that lack a replica which it can hold
+	Obstacles       []string `protobuf:"bytes,23,rep,name=obstacles,proto3" json:"obstacles,omitempty"`                                     // in maintenance: why I/O may stop if it is shut down now
 	unknownFields   protoimpl.UnknownFields
 	sizeCache       protoimpl.SizeCache
 }
@@ -470,6 +471,13 @@ func (x *HostInfo) GetMissingReplicas() uint64 {
 		return x.MissingReplicas
 	}
 	return 0
+}
+
+func (x *HostInfo) GetObstacles() []string {
+	if x != nil {
+		return x.Obstacles
+	}
+	return nil
 }
 
 type HostDaemon struct {
@@ -1202,7 +1210,7 @@ const file_meta_metapb_hosts_proto_rawDesc = "" +
 	"\x10ListHostsRequest\x12\x12\n" +
 	"\x04host\x18\x01 \x01(\tR\x04host\"B\n" +
 	"\x0eListHostsReply\x120\n" +
-	"\x05hosts\x18\x01 \x03(\v2\x1a.pstorage.meta.v1.HostInfoR\x05hosts\"\xed\x04\n" +
+	"\x05hosts\x18\x01 \x03(\v2\x1a.pstorage.meta.v1.HostInfoR\x05hosts\"\x8b\x05\n" +
 	"\bHostInfo\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12\x1a\n" +
@@ -1218,7 +1226,8 @@ const file_meta_metapb_hosts_proto_rawDesc = "" +
 	" \x01(\tR\awaiting\x12\x1c\n" +
 	"\tresources\x18\x14 \x03(\tR\tresources\x12\x1a\n" +
 	"\battached\x18\x15 \x03(\tR\battached\x12)\n" +
-	"\x10missing_replicas\x18\x16 \x01(\x04R\x0fmissingReplicas\"1\n" +
+	"\x10missing_replicas\x18\x16 \x01(\x04R\x0fmissingReplicas\x12\x1c\n" +
+	"\tobstacles\x18\x17 \x03(\tR\tobstacles\"1\n" +
 	"\x04Mode\x12\n" +
 	"\n" +
 	"\x06NORMAL\x10\x00\x12\x0f\n" +

@@ -27,8 +27,9 @@ func maintenanceCommand(env *cmdutil.Env) *cobra.Command {
 		Long: `Start or end the maintenance of a host.
 
 "on" moves the host's highly available targets and the metadata leader to other hosts, and keeps
-them there. When the command returns, you can shut the host down. Its replicas are not rebuilt
-elsewhere while it is down, except for chunks that are at their last replica.
+them there. It then reports whether you can shut the host down. Repeat the command to check that
+again. The host's replicas are not rebuilt elsewhere while it is down, except for chunks that are at
+their last replica.
 
 The command refuses if I/O would stop without the host, or if another storage host is in
 maintenance. It does not stop guests that run on the host.
@@ -60,10 +61,27 @@ func (o *maintenanceOptions) run(ctx context.Context, env *cmdutil.Env, args []s
 		return err
 	}
 	now, err := env.Admin().HostStatus(ctx, h.ID)
-	if on {
-		return env.Result(now, err, "host %s is in maintenance and can be shut down", h.Name)
+	if err != nil {
+		return err
 	}
-	return env.Result(now, err, "host %s is in service, and its replicas are current", h.Name)
+	return o.report(env, now, on)
+}
+
+// report says what holds now, which may differ from the result of the wait.
+func (o *maintenanceOptions) report(env *cmdutil.Env, h views.HostStatus, on bool) error {
+	switch {
+	case on != (h.State == "maintenance"):
+		return admin.Errorf(admin.Changed, "another request has changed the state of host %s to %q", h.Name, h.State)
+	case on && h.Waiting == "":
+		return env.Print(h, "host %s is in maintenance and can be shut down", h.Name)
+	case on && o.force:
+		return env.Print(h, "host %s is in maintenance, but I/O may stop if you shut it down; the cluster is %s", h.Name, h.Waiting)
+	case on:
+		return admin.Errorf(admin.Unavailable, "do not shut host %s down yet; the cluster is %s", h.Name, h.Waiting)
+	case h.Waiting != "":
+		return env.Print(h, "host %s is in service, but not in sync: %s", h.Name, h.Waiting)
+	}
+	return env.Print(h, "host %s is in service, and its replicas are current", h.Name)
 }
 
 func (o *maintenanceOptions) steps(c *admin.Client, h views.HostStatus, on bool) plan.Plan {

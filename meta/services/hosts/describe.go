@@ -23,6 +23,7 @@ func (s *Service) ListHosts(ctx context.Context, in *metapb.ListHostsRequest) (*
 		if err != nil {
 			return nil, leader.Status(err)
 		}
+		s.describeObstacles(t)
 		return &metapb.ListHostsReply{Hosts: []*metapb.HostInfo{t.info}}, nil
 	}
 	out, live := &metapb.ListHostsReply{}, s.observe()

@@ -141,6 +141,32 @@ func TestUnsafeMaintenanceIsRefused(t *testing.T) {
 	})
 }
 
+func TestAHostInMaintenanceIsCheckedWheneverItIsDescribed(t *testing.T) {
+	play(t, 3, func(s *site) {
+		_, on := s.volume(3, 2)
+		obstacles := func() string {
+			reply, err := s.ListHosts(t.Context(), &metapb.ListHostsRequest{Host: on[0].Host})
+			s.want(err, "")
+			return strings.Join(reply.Hosts[0].Obstacles, "; ")
+		}
+		s.want(s.maintain(on[0].Host, true), "")
+		if got := obstacles(); got != "" {
+			t.Fatalf("in a healthy cluster: %s", got)
+		}
+		on[1].Stop()
+		s.Within(10*time.Second, "the failure is an obstacle", func() bool { return strings.Contains(obstacles(), "volume v would have 1 available replica") })
+		s.want(s.maintain(on[0].Host, true), obstacles())
+		on[1].Start()
+		s.Within(10*time.Second, "the obstacle ends", func() bool { return obstacles() == "" })
+
+		on[1].Stop()
+		s.Service = New(s.Lead(), s, nil, s.Log)
+		if got := obstacles(); !strings.Contains(got, "not all servers have reported") {
+			t.Errorf("a new leader says %q", got)
+		}
+	})
+}
+
 func TestAnAbsenceThatWasCheckedAgainstAnOlderListIsRefused(t *testing.T) {
 	play(t, 2, func(s *site) {
 		late, err := s.find("h1")

@@ -7,6 +7,7 @@ import (
 	"strings"
 	"time"
 
+	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/proto"
 
 	"pstorage/meta/fsm"
@@ -54,6 +55,22 @@ func (s *Service) checkMaintenance(t *subject, force bool) (warnings []string, e
 	if !t.hasDaemons() {
 		return nil, refused("it runs no servers and no front end, so it needs no maintenance mode")
 	}
+	obstacles, err := s.shutdownObstacles(t)
+	if err != nil {
+		return nil, err
+	}
+	if len(obstacles) > 0 && !force {
+		return nil, refused("maintenance is not safe: %s; use --force to accept that I/O may stop", strings.Join(obstacles, "; "))
+	}
+	err = s.leader.View(func(v *fsm.View) error {
+		warnings = present(s.openVolumes(v, t.host))
+		return nil
+	})
+	return append(obstacles, warnings...), err
+}
+
+// shutdownObstacles says why clients would wait if the host went down now.
+func (s *Service) shutdownObstacles(t *subject) ([]string, error) {
 	if err := s.checkKnown(t); err != nil {
 		return nil, err
 	}
@@ -64,13 +81,22 @@ func (s *Service) checkMaintenance(t *subject, force bool) (warnings []string, e
 	err = s.leader.View(func(v *fsm.View) error {
 		obstacles = append(present(t.otherMaintenance(), quorumObstacle(t.live.members, t.memberIDs(), t.others(), false),
 			s.replicaObstacle(v, t.serverIDs(), toWrite)), obstacles...)
-		warnings = present(s.openVolumes(v, t.host))
 		return nil
 	})
-	if err == nil && len(obstacles) > 0 && !force {
-		err = refused("maintenance is not safe: %s; use --force to accept that I/O may stop", strings.Join(obstacles, "; "))
+	return obstacles, err
+}
+
+// describeObstacles repeats the check that has admitted a host to maintenance, because another host
+// may have failed since. A check without a result is an obstacle too.
+func (s *Service) describeObstacles(t *subject) {
+	if t.info.Mode != metapb.HostInfo_MAINTENANCE {
+		return
 	}
-	return append(obstacles, warnings...), err
+	obstacles, err := s.shutdownObstacles(t)
+	if err != nil {
+		obstacles = []string{status.Convert(err).Message()}
+	}
+	t.info.Obstacles = obstacles
 }
 
 // otherMaintenance objects to a second storage host. New chunks are still placed on a host in
