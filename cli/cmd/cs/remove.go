@@ -13,6 +13,7 @@ import (
 	"pstorage/admin"
 	"pstorage/admin/views"
 	"pstorage/cli/cmdutil"
+	"pstorage/cli/provision"
 	"pstorage/internal/english"
 )
 
@@ -126,8 +127,12 @@ func awaitRelease(ctx context.Context, env *cmdutil.Env, ids []uint32) error {
 	if err != nil {
 		return err
 	}
+	advice := "you can delete its directory"
+	if why := provision.WhyKeepDropped(ctx, env); why != "" {
+		advice = "keep its directory, because " + why
+	}
 	for _, id := range ids {
-		env.Say("chunk server %d was dropped; you can delete its directory", id)
+		env.Say("chunk server %d was dropped; %s", id, advice)
 	}
 	return nil
 }

@@ -56,6 +56,14 @@ func TestServersAreReleasedWaitedForAndCancelled(t *testing.T) {
 	}
 }
 
+func TestADroppedServersDirectoryIsKeptWhileTheClusterMayNeedIt(t *testing.T) {
+	s := serverSession(t)
+	s.Meta.Conditions = []*metapb.Condition{{Code: "recovery-unaccepted", Severity: metapb.Condition_WARNING}}
+	if r := s.Run("", "-c", "pcs1", "rm-cs", "--wait", "1025"); !strings.Contains(r.Out+r.Err, "keep its directory, because") {
+		t.Errorf("%+v", r)
+	}
+}
+
 func TestADeadServerIsDroppedOnlyWhenConfirmed(t *testing.T) {
 	for answer, want := range map[string]int{"y\n": cmdutil.ExitOK, "n\n": cmdutil.ExitRefused, "": cmdutil.ExitRefused} {
 		s := serverSession(t)

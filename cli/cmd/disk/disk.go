@@ -321,7 +321,7 @@ func (o *removalOptions) remove(ctx context.Context, env *cmdutil.Env, args []st
 	if old.dir == "" && old.isMember() {
 		old.warn("repeat this command on host %s to unmount the disk", old.state.Machine)
 	}
-	env.Warn(old.warnings)
+	old.printWarnings(ctx)
 	return env.Print(host.Service{Kind: "cs", ID: uint64(old.id), Dir: old.dir, State: "dropped"}, "disk %d was removed", old.id)
 }
 
@@ -390,7 +390,7 @@ func (o *replaceOptions) run(ctx context.Context, env *cmdutil.Env, args []strin
 	if err := steps.Run(ctx, env, o.plan); err != nil || o.plan.DryRun {
 		return err
 	}
-	env.Warn(old.warnings)
+	old.printWarnings(ctx)
 	return showServers(ctx, env, dir)
 }
 

@@ -32,10 +32,23 @@ type oldDisk struct {
 	metadata *metadataServer // that stays on the disk; nil: none
 	services []host.Service  // of this host, when the plan was made
 
-	dropped  bool   // the plan drops the server without draining it
-	lost     uint64 // chunks whose loss the user has accepted
-	hint     string // what to do if the server cannot be drained
-	warnings []string
+	dropped   bool   // the plan drops the server without draining it
+	lost      uint64 // chunks whose loss the user has accepted
+	hint      string // what to do if the server cannot be drained
+	warnings  []string
+	leavesDir bool // the plan does not remove dir
+}
+
+// printWarnings follows the last step, so that its advice on the directory is current.
+func (d *oldDisk) printWarnings(ctx context.Context) {
+	if d.leavesDir {
+		if why := provision.WhyKeepDropped(ctx, d.env); why != "" {
+			d.warn("keep %s, because %s", d.dir, why)
+		} else {
+			d.warn("you can now delete %s", d.dir)
+		}
+	}
+	d.env.Warn(d.warnings)
 }
 
 func (d *oldDisk) warn(format string, args ...any) {
@@ -167,9 +180,7 @@ func (d *oldDisk) releaseSteps(ctx context.Context) (steps plan.Plan) {
 		steps = append(steps, plan.Step{Title: "delete its write journal", Run: d.dropJournal})
 	}
 	if d.mount == "" {
-		if cmdutil.IsDir(d.dir) {
-			d.warn("you can now delete %s", d.dir)
-		}
+		d.leavesDir = cmdutil.IsDir(d.dir)
 		return steps
 	}
 	if others := d.otherContent(); others != "" {
