@@ -3,8 +3,10 @@ package setup
 import (
 	"context"
 	"fmt"
+	"slices"
 	"strings"
 
+	"pstorage/admin/views"
 	"pstorage/cli/cmdutil"
 	"pstorage/cli/invite"
 	"pstorage/internal/english"
@@ -24,6 +26,9 @@ type summary struct {
 	Domains     int    `json:"failure_domains"`
 
 	Join *invite.Invitation `json:"join,omitempty"`
+
+	votersDown int
+	degraded   bool // existing data lacks replicas
 }
 
 func summarize(ctx context.Context, env *cmdutil.Env) (summary, error) {
@@ -38,9 +43,11 @@ func summarize(ctx context.Context, env *cmdutil.Env) (summary, error) {
 			places = append(places, topology.Place{Server: s.ID, Host: s.Host, Location: s.Location})
 		}
 	}
+	down := slices.DeleteFunc(slices.Clone(status.MDS), func(m views.MDS) bool { return m.Status != "unavail" })
 	return summary{Cluster: env.Cluster, StorageHosts: topology.Spread(topology.Host, places), MetadataServers: len(status.MDS),
 		Voters: voters(status.MDS), Replicas: int(root.ReplicasNorm), MinReplicas: int(root.ReplicasMin),
-		Domain: root.FailureDomain, Domains: topology.Spread(root.FailureDomain, places)}, err
+		Domain: root.FailureDomain, Domains: topology.Spread(root.FailureDomain, places),
+		votersDown: voters(down), degraded: status.Chunks.Healthy < status.Chunks.Total}, err
 }
 
 // report prints the summary, with the command for further hosts if there is an invitation.
@@ -83,6 +90,8 @@ func (s summary) data() string {
 		return fmt.Sprintf("Volumes cannot be written yet, because writes need disks on %s.", english.Count(s.MinReplicas, s.Domain))
 	case have == 1:
 		return fmt.Sprintf("Volumes can be written and get %s, so a failed disk loses data.", replicas)
+	case s.degraded:
+		return fmt.Sprintf(`Volumes can be written and get %s. Existing data may have fewer; see "pstorage stat".`, replicas)
 	case s.Domains == s.MinReplicas:
 		return fmt.Sprintf("Volumes can be written and get %s. A failed %s loses no data, but blocks writes.", replicas, s.Domain)
 	}
@@ -92,6 +101,8 @@ func (s summary) data() string {
 // quorum says which failures the metadata servers tolerate.
 func (s summary) quorum() string {
 	switch {
+	case s.votersDown > 0 && s.Voters-s.votersDown-1 <= s.Voters/2:
+		return `The metadata servers tolerate no failure until those that are down return; see "pstorage stat".`
 	case s.Voters >= wantedServers && s.MetadataServers > s.Voters:
 		return fmt.Sprintf("The metadata servers tolerate the failure of any one host. %d vote, and the others stand by.", s.Voters)
 	case s.Voters >= wantedServers:
