@@ -139,7 +139,7 @@ func (v *View) appendSnapshotDeletion(list []Deletion, s *fsmpb.Snapshot) []Dele
 	if len(clones) == 0 || !v.original(s).Deleting {
 		return list
 	}
-	return append(list, Deletion{Path: v.pathOf(s.File), Snapshot: s, Time: s.Deferred, Allocated: v.allocated(s.File), Clones: clones})
+	return append(list, Deletion{Path: v.pathOf(s.File), Snapshot: s, Time: s.Deferred, Allocated: SnapshotBytes(v, s), Clones: clones})
 }
 
 func (v *View) volumeDeletion(tombstone uint64, n *fsmpb.Node) Deletion {
@@ -158,25 +158,6 @@ func (v *View) volumeDeletion(tombstone uint64, n *fsmpb.Node) Deletion {
 	slices.Sort(d.Clones)
 	d.Clones = slices.Compact(d.Clones)
 	return d
-}
-
-// AllocatedBytes returns the bytes of a file's chunks.
-func (v *View) AllocatedBytes(file uint64) uint64 { return v.allocated(file) }
-
-// earlierChunks returns File.EarlierChunks. It reads one counter for each retired state.
-func earlierChunks(tx *txn, volume uint64) (chunks uint64) {
-	for _, file := range tx.statesOf(volume) {
-		if file != volume {
-			chunks += tx.fileCounts(file).Chunks
-		}
-	}
-	return chunks
-}
-
-// allocated returns the bytes of a file's chunks.
-func (tx *txn) allocated(file uint64) uint64 {
-	n := tx.node(file)
-	return min(tx.fileCounts(file).Chunks*n.GetChunkSize(), n.GetSize())
 }
 
 // checkTombstone: a tombstone has a directory and retired states, and no data of its own.

@@ -22,8 +22,8 @@ type File struct {
 	Quotas    []Quota // of the file and of the directories above it, the nearest first
 	// DataGeneration rises when the volume may read differently without a write.
 	DataGeneration uint64
-	// EarlierChunks counts the chunks of the volume's retired states. After a rollback, they hold the
-	// data of the volume and its snapshots.
+	// EarlierChunks counts the chunks of the volume's retired states that hold data of the volume or
+	// its snapshots.
 	EarlierChunks uint64
 }
 

@@ -249,6 +249,9 @@ func (tx *txn) take(f *fsmpb.TakeSnapshot, n *fsmpb.Node) *fsmpb.Snapshot {
 	if tx.level() >= scrubLevel {
 		s.DataGeneration = tx.dataGeneration(n)
 	}
+	if tx.level() >= snapshotChunksLevel {
+		s.Chunks = new(tx.fileCounts(f.File).Chunks)
+	}
 	if s.IdleEpoch = 0; f.Idle {
 		s.IdleEpoch = n.Epoch
 	}

@@ -16,7 +16,8 @@ import (
 //
 // A quota bounds the top layers of a tenant's volumes, and SnapshotSpace all other layers. The
 // metadata does not know how much a layer holds, so each counts the most that it can hold: the
-// chunks of its file. That covers deleted volumes, states before a rollback and parents of clones.
+// chunks that its file had when the snapshot was taken. That covers deleted volumes, states before
+// a rollback and parents of clones.
 //
 // A schedule reserves its snapshots at the full size of the volume. The snapshots that it takes
 // therefore need no check, and never fail on a limit.
@@ -81,12 +82,11 @@ func (v *View) TenantUsage(directory *File) (u TenantUsage) {
 func (v *View) addLayers(u *TenantUsage, volume uint64, n *fsmpb.Node, pinned []byte) {
 	var rotating Amounts
 	for _, file := range v.statesOf(volume) {
-		allocated := v.allocated(file)
-		if v.node(file).GetEmptying() {
-			u.Merging.Add(snapshotAmounts(0, allocated))
+		if state := v.node(file); state.GetEmptying() {
+			u.Merging.Add(snapshotAmounts(0, min(v.fileCounts(file).Chunks*state.ChunkSize, state.Size)))
 		}
 		for _, s := range v.snapshotsOf(file) {
-			switch layer := snapshotAmounts(1, min(s.Size, allocated)); {
+			switch layer := snapshotAmounts(1, min(s.Size, SnapshotBytes(v, s))); {
 			case !v.needed(s):
 				u.Merging.Add(layer)
 			case n.GetSchedule() != nil && v.expires(s) && !bytes.Equal(s.Id, pinned):

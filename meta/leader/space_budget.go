@@ -135,7 +135,7 @@ func (b spaceBudget) toFlatten(path string) uint64 {
 			break
 		}
 		id, n = parent.File, b.v.Node(parent.File)
-		nominal += b.v.CountsOf(id).Chunks * n.GetChunkSize()
+		nominal += fsm.SnapshotBytes(b.v, parent)
 	}
 	return min(b.thin(nominal), clone.Node.Size)
 }

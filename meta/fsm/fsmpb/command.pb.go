@@ -12250,6 +12250,7 @@ type Snapshot struct {
 	Clone          *CloneNode             `protobuf:"bytes,303,opt,name=clone,proto3" json:"clone,omitempty"`                                     // of an implicit one that is pending: the clone to create when it is flushed
 	Contents       []byte                 `protobuf:"bytes,700,opt,name=contents,proto3" json:"contents,omitempty"`                               // identifies it in exports, if its user chose the id and may reuse it; empty: id does
 	OriginUuid     []byte                 `protobuf:"bytes,810,opt,name=origin_uuid,json=originUuid,proto3" json:"origin_uuid,omitempty"`         // of the exported snapshot, if origin is its contents ID
+	Chunks         *uint64                `protobuf:"varint,940,opt,name=chunks,proto3,oneof" json:"chunks,omitempty"`                            // that the file had when it was taken; absent below level 16
 	unknownFields  protoimpl.UnknownFields
 	sizeCache      protoimpl.SizeCache
 }
@@ -12471,6 +12472,13 @@ func (x *Snapshot) GetOriginUuid() []byte {
 		return x.OriginUuid
 	}
 	return nil
+}
+
+func (x *Snapshot) GetChunks() uint64 {
+	if x != nil && x.Chunks != nil {
+		return *x.Chunks
+	}
+	return 0
 }
 
 // Authority: its certificate (DER), and its private key (PKCS #8), sealed with the cluster's key (package sealed).
@@ -14824,7 +14832,7 @@ const file_meta_fsm_fsmpb_command_proto_rawDesc = "" +
 	"\acreated\x18\a \x01(\x03R\acreated\x12\x18\n" +
 	"\aaddress\x18\x14 \x01(\tR\aaddress\x12\x1c\n" +
 	"\tby_tenant\x18\xb0\x04 \x01(\bR\bbyTenant\x12$\n" +
-	"\rsnapshot_name\x18\xaa\x06 \x01(\tR\fsnapshotName\"\xe6\x06\n" +
+	"\rsnapshot_name\x18\xaa\x06 \x01(\tR\fsnapshotName\"\x8f\a\n" +
 	"\bSnapshot\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\fR\x02id\x12\x12\n" +
 	"\x04file\x18\x02 \x01(\x04R\x04file\x12\x14\n" +
@@ -14855,10 +14863,12 @@ const file_meta_fsm_fsmpb_command_proto_rawDesc = "" +
 	"\x05clone\x18\xaf\x02 \x01(\v2\x1f.pstorage.meta.fsm.v1.CloneNodeR\x05clone\x12\x1b\n" +
 	"\bcontents\x18\xbc\x05 \x01(\fR\bcontents\x12 \n" +
 	"\vorigin_uuid\x18\xaa\x06 \x01(\fR\n" +
-	"originUuid\x1a9\n" +
+	"originUuid\x12\x1c\n" +
+	"\x06chunks\x18\xac\a \x01(\x04H\x00R\x06chunks\x88\x01\x01\x1a9\n" +
 	"\vLabelsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
-	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"E\n" +
+	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01B\t\n" +
+	"\a_chunks\"E\n" +
 	"\tAuthority\x12 \n" +
 	"\vcertificate\x18\x01 \x01(\fR\vcertificate\x12\x16\n" +
 	"\x06sealed\x18\x02 \x01(\fR\x06sealed\"\xb5\x02\n" +
@@ -15560,6 +15570,7 @@ func file_meta_fsm_fsmpb_command_proto_init() {
 	file_meta_fsm_fsmpb_command_proto_msgTypes[93].OneofWrappers = []any{}
 	file_meta_fsm_fsmpb_command_proto_msgTypes[102].OneofWrappers = []any{}
 	file_meta_fsm_fsmpb_command_proto_msgTypes[107].OneofWrappers = []any{}
+	file_meta_fsm_fsmpb_command_proto_msgTypes[140].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
