@@ -12,6 +12,7 @@
 package catalog
 
 import (
+	"cmp"
 	"maps"
 	"slices"
 	"time"
@@ -56,13 +57,32 @@ type Row struct {
 }
 
 // Event is how the event log treats a condition. The zero value keeps it out of the log.
+//
+// Receivers that page take only errors. So whatever needs an administrator must become an Error,
+// and whatever ends by itself must not. A Warn is a condition that may end by itself: see LevelAt.
 type Event struct {
-	Level    Level         // a condition that makes users wait is an Error regardless
+	Level     Level
+	Escalates time.Duration // how long a Warn may last until it is an Error; 0: lingering, or not at all if users wait
+	Heals     bool          // it never escalates by its age: it needs no administrator, or another condition alerts
+	Overdue   time.Duration // how long it may last until it is an Error although it is planned; 0: for ever
+
 	Settles  time.Duration // how long it has to hold before it is an event: a restart is none
 	Together bool          // all objects share an event
 	Becomes  string        // the condition that takes its place when it lasts
 	HiddenBy []string      // conditions that replace it in the status: it has not ended while one of them holds
 	Ended    string        // the message when it ends
+}
+
+// LevelAt returns the level of a condition that is not planned, and has lasted so long. blocks:
+// users wait because of it.
+func (e Event) LevelAt(age time.Duration, blocks bool) Level {
+	switch {
+	case blocks && age >= e.Escalates:
+		return Error
+	case e.Level == Warn && !e.Heals && age >= cmp.Or(e.Escalates, lingering):
+		return Error
+	}
+	return e.Level
 }
 
 // Level is the severity of a condition's event.
@@ -86,6 +106,20 @@ const (
 	recovering = 6 * time.Second
 	// retrying lets a failed background job be retried on another host before it is an event.
 	retrying = time.Minute
+)
+
+// Values of Event.Escalates and Event.Overdue.
+const (
+	// stall is the SCSI timeout of Linux guests. A failover takes less.
+	stall = 30 * time.Second
+	// outage is longer than a reboot.
+	outage = 5 * time.Minute
+	// lingering is the default.
+	lingering = 15 * time.Minute
+	// forgotten is how long work on a server may take outside of a maintenance.
+	forgotten = time.Hour
+	// copying is the time for background work that moves much data.
+	copying = 12 * time.Hour
 )
 
 // Code refers to a row. The zero value refers to none.

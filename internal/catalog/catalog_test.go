@@ -14,6 +14,7 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"time"
 )
 
 const (
@@ -40,6 +41,21 @@ func TestEachRowIsComplete(t *testing.T) {
 			if _, known := Lookup(other); !known && other != "" {
 				t.Errorf("%s refers to %s, which has no row", r.Code, other)
 			}
+		}
+	}
+}
+
+func TestEachConditionAlertsUnlessItIsKnownToNeedNoAdministrator(t *testing.T) {
+	silent := map[string]string{
+		"authority-change": "planned", "cluster-shutdown": "planned", "host-removal": "planned", "host-maintenance": "host-maintenance-overdue alerts",
+		"chunk-server-down": "chunk-server-offline alerts", "host-down": "chunk-server-offline alerts", "cluster-health": "its causes alert",
+		"encoding-weaker": "packing-stalled alerts", "tenant-limit-reached": "the tenant gets the error",
+		"chunk-server-replaying": "it ends", "leader-changed": "it ends", "loss-search": "it ends",
+	}
+	for _, r := range Rows() {
+		alerts := r.Event.Ended != "" && (r.Event.LevelAt(24*time.Hour, false) == Error || r.Event.Overdue > 0)
+		if alerts == (silent[r.Code] != "") {
+			t.Errorf("%s: alerts within a day: %v", r.Code, alerts)
 		}
 	}
 }

@@ -6,8 +6,10 @@ import (
 	"os"
 	"path"
 	"regexp"
+	"slices"
 	"strings"
 	"testing"
+	"time"
 
 	"pstorage/internal/english"
 )
@@ -30,6 +32,10 @@ across versions, but messages are not.
 | blocked | Requests of clients wait. |
 | failure | Data cannot be read, or the cluster has stopped repairing itself. |
 | unknown | The metadata leader cannot tell yet. |
+
+The alert time is when the condition's event becomes an error, and so reaches a [receiver that
+pages](../how-to/monitoring.md#send-alerts). A planned condition, such as a server that an
+administrator has stopped, does not alert unless its entry says so.
 
 In "pstorage stat --json", a condition has the fields "condition" (the code), "severity", "kind",
 "objects", "count", "what", "summary", "advice", "runbook", "caused_by" and "since_unix". Each of
@@ -67,8 +73,33 @@ func TestTheReferencePageIsCurrent(t *testing.T) {
 
 func describe(r Row) string {
 	severities := strings.ReplaceAll(strings.Trim(fmt.Sprint(r.Severities), "[]"), " ", " or ")
-	return fmt.Sprintf("\n### %s\n\n%s\n\n- Severity: %s\n%s\n- Runbook: [%s](../%s)\n", r.Code, wrap(r.Meaning, ""), severities,
+	return fmt.Sprintf("\n### %s\n\n%s\n\n- Severity: %s\n- Alert: %s\n%s\n- Runbook: [%s](../%s)\n", r.Code, wrap(r.Meaning, ""), severities, alert(r),
 		wrap("- Remedy: "+codeSpans(english.Sentence(english.Agree(1, r.Remedy))), "  "), path.Base(r.Runbook), r.Runbook)
+}
+
+// alert says when the event of a condition is an error.
+func alert(r Row) string {
+	when := func(blocks bool) string {
+		for _, age := range []time.Duration{0, r.Event.Escalates, lingering} {
+			if r.Event.Ended == "" || r.Event.LevelAt(age, blocks) != Error {
+				continue
+			}
+			if age = max(age, r.Event.Settles); age > 0 {
+				return "after " + english.Duration(age)
+			}
+			return "at once"
+		}
+		return "never"
+	}
+	blocks := func(s Severity) bool { return s == Blocked || s == Failure }
+	text := when(blocks(r.Severities[0]))
+	if slices.ContainsFunc(r.Severities, blocks) && when(true) != text {
+		text += "; " + when(true) + " if clients are affected"
+	}
+	if r.Event.Overdue > 0 {
+		text = strings.TrimPrefix(text+"; after "+english.Duration(r.Event.Overdue)+" if it is planned", "never; ")
+	}
+	return text
 }
 
 // codeSpans turns the quotes of messages into those of Markdown.

@@ -10,7 +10,7 @@ var (
 		Code: "client-unreachable", System: Network, Severities: []Severity{Degraded}, Runbook: "troubleshooting/server-down.md",
 		Meaning: "One client cannot reach chunk servers that others can.",
 		Remedy:  "check the load and the network of the host, and the disks of these chunk servers",
-		Event:   Event{Ended: "{reaches|reach} the chunk servers again"},
+		Event:   Event{Escalates: outage, Ended: "{reaches|reach} the chunk servers again"},
 	})
 	ChunkServerUnreachable = define(Row{
 		Code: "chunk-server-unreachable", System: Network, Severities: []Severity{Degraded}, Runbook: "troubleshooting/server-down.md",

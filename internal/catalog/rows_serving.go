@@ -14,7 +14,7 @@ var (
 		Code: "target-portal-down", System: Serving, Severities: []Severity{Degraded}, Runbook: "how-to/iscsi.md",
 		Meaning: "Some portals of a target are not being served.",
 		Remedy:  `fix the reported cause, or change the portals with "pstorage iscsi set -a"`,
-		Event:   Event{Settles: restart, Ended: "all portals are up again"},
+		Event:   Event{Escalates: outage, Settles: restart, Ended: "all portals are up again"},
 	})
 	TargetLUNDown = define(Row{
 		Code: "target-lun-down", System: Serving, Severities: []Severity{Blocked}, Runbook: "how-to/iscsi.md",
@@ -26,13 +26,13 @@ var (
 		Code: "target-standby-down", System: Serving, Severities: []Severity{Degraded}, Runbook: "how-to/iscsi-paths.md",
 		Meaning: "A target with paths through several hosts has lost standby paths.",
 		Remedy:  `fix the cause, or remove the portals with "pstorage iscsi set -a"`,
-		Event:   Event{Settles: restart, Ended: "all standby paths work again"},
+		Event:   Event{Escalates: outage, Settles: restart, Ended: "all standby paths work again"},
 	})
 	TargetNoActivePath = define(Row{
 		Code: "target-no-active-path", System: Serving, Severities: []Severity{Degraded}, Runbook: "how-to/iscsi-paths.md",
 		Meaning: "Initiators have only standby paths to a target.",
 		Remedy:  `log in to all portals, check the network to the target's host, or move the target with "pstorage shaman move-to"`,
-		Event:   Event{Settles: restart, Ended: "all initiators have an active path"},
+		Event:   Event{Escalates: outage, Settles: restart, Ended: "all initiators have an active path"},
 	})
 	TargetNoFailover = define(Row{
 		Code: "target-no-failover", System: Serving, Severities: []Severity{Warning}, Runbook: "how-to/iscsi-paths.md",
@@ -50,37 +50,37 @@ var (
 		Code: "ha-node-silent", System: Serving, Severities: []Severity{Degraded}, Runbook: "troubleshooting/server-down.md",
 		Meaning: "A host does not send the heartbeats of high availability. Its resources fail over where possible.",
 		Remedy:  `start pstorage-targetd on the host. If the host is permanently lost, run "pstorage host remove HOST"`,
-		Event:   Event{Settles: 3 * time.Second, Ended: "{is|are} up again"},
+		Event:   Event{Escalates: outage, Settles: 3 * time.Second, Ended: "{is|are} up again"},
 	})
 	HANodeIsolated = define(Row{
 		Code: "ha-node-isolated", System: Serving, Severities: []Severity{Degraded, Warning}, Runbook: "troubleshooting/partition.md",
 		Meaning: "A host is cut off from one of its networks, or has no address in a network of a resource.",
 		Remedy:  "check the cable, the switch port and its VLAN, and the host's addresses, routes, firewall and MTU",
-		Event:   Event{Ended: "{has|have} network connectivity again"},
+		Event:   Event{Escalates: outage, Ended: "{has|have} network connectivity again"},
 	})
 	HANetworkSilent = define(Row{
 		Code: "ha-network-silent", System: Serving, Severities: []Severity{Warning}, Runbook: "troubleshooting/partition.md",
 		Meaning: "No host gets a response from another in a client network.",
 		Remedy:  "check the switch and the VLAN, and allow ARP and neighbor discovery between the hosts",
-		Event:   Event{Settles: restart, Ended: "{gets|get} responses again"},
+		Event:   Event{Escalates: outage, Settles: restart, Ended: "{gets|get} responses again"},
 	})
 	HANoFailover = define(Row{
 		Code: "ha-no-failover", System: Serving, Severities: []Severity{Warning}, Runbook: "how-to/ha.md",
 		Meaning: "No other host has a link to a resource's network.",
 		Remedy:  "check the links and addresses of the other hosts",
-		Event:   Event{Settles: restart, Ended: "can fail over again"},
+		Event:   Event{Escalates: outage, Settles: restart, Ended: "can fail over again"},
 	})
 	HAAddressDown = define(Row{
 		Code: "ha-address-down", System: Serving, Severities: []Severity{Degraded}, Runbook: "how-to/ha.md",
 		Meaning: "A resource is served on only some of its networks.",
 		Remedy:  "check the switch and the cables; the address returns automatically",
-		Event:   Event{Settles: restart, Ended: "no longer {lacks|lack} an address"},
+		Event:   Event{Escalates: outage, Settles: restart, Ended: "no longer {lacks|lack} an address"},
 	})
 	HAAddressConflict = define(Row{
 		Code: "ha-address-conflict", System: Serving, Severities: []Severity{Degraded}, Runbook: "how-to/ha.md",
 		Meaning: "Another host also has the address of a resource.",
 		Remedy:  "remove the address from the network configuration of the other host",
-		Event:   Event{Ended: "no longer {has|have} an address conflict"},
+		Event:   Event{Level: Error, Ended: "no longer {has|have} an address conflict"},
 	})
 	HANodeUnapproved = define(Row{
 		Code: "ha-node-unapproved", System: Serving, Severities: []Severity{Warning}, Runbook: "how-to/ha.md",
@@ -113,6 +113,6 @@ var (
 		Code: "host-duplicate", System: Serving, Severities: []Severity{Warning}, Runbook: "troubleshooting/cloned-server.md",
 		Meaning: "Two hosts share a name or an identity.",
 		Remedy:  `rename one of the hosts, or run "pstorage host-id --new" on the clone`,
-		Event:   Event{Ended: "the duplicate is no longer running"},
+		Event:   Event{Level: Error, Ended: "the duplicate is no longer running"},
 	})
 )

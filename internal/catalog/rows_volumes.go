@@ -44,19 +44,20 @@ var (
 		Code: "shards-missing", System: Volumes, Severities: []Severity{Degraded}, Runbook: "troubleshooting/server-down.md", Transient: true,
 		Meaning: "Packs of erasure-coded data lack shards, but can be read.",
 		Remedy:  "start the chunk servers that are down, or wait for the rebuild",
-		Event:   Event{Settles: recovering, Together: true, HiddenBy: []string{"shards-unavailable"}, Ended: "all packs have all of their shards again"},
+		Event: Event{Escalates: copying, Settles: recovering, Together: true, HiddenBy: []string{"shards-unavailable"},
+			Ended: "all packs have all of their shards again"},
 	})
 	DomainShared = define(Row{
 		Code: "domain-shared", System: Volumes, Severities: []Severity{Degraded}, Runbook: "how-to/erasure-coding.md",
 		Meaning: "Several replicas or shards of a chunk are in one failure domain, so the volume survives fewer failures than its attributes specify.",
 		Remedy:  "wait until they are moved apart. If no other failure domain has space for them, add one",
-		Event:   Event{Settles: recovering, Together: true, Ended: "all replicas and shards are in separate failure domains again"},
+		Event:   Event{Escalates: copying, Settles: recovering, Together: true, Ended: "all replicas and shards are in separate failure domains again"},
 	})
 	EncodingWeaker = define(Row{
 		Code: "encoding-weaker", System: Volumes, Severities: []Severity{Degraded}, Runbook: "how-to/erasure-coding.md", Transient: true,
 		Meaning: "Packed data survives fewer failures than the volume's attributes specify.",
 		Remedy:  "wait until the data is converted",
-		Event:   Event{Settles: recovering, Together: true, Ended: "no pack has a weaker scheme than its volume any longer"},
+		Event:   Event{Heals: true, Settles: recovering, Together: true, Ended: "no pack has a weaker scheme than its volume any longer"},
 	})
 	ParentWeaker = define(Row{
 		Code: "parent-weaker", System: Volumes, Severities: []Severity{Degraded}, Runbook: "how-to/snapshots.md",
@@ -81,7 +82,7 @@ var (
 		Code: "requests-wait", System: Volumes, Severities: []Severity{Blocked}, Runbook: "troubleshooting/partition.md",
 		Meaning: "A request has been blocked for 2 seconds.",
 		Remedy:  "check the chunk servers that the request waits for, and the log of the front end",
-		Event:   Event{Level: Error, Ended: "requests are no longer stalled"},
+		Event:   Event{Escalates: stall, Ended: "requests are no longer stalled"},
 	})
 	QuotaReached = define(Row{
 		Code: "quota-reached", System: Volumes, Severities: []Severity{Warning}, Runbook: "how-to/volumes.md",
@@ -93,13 +94,13 @@ var (
 		Code: "tenant-limit-reached", System: Volumes, Severities: []Severity{Warning}, Runbook: "how-to/tenants.md",
 		Meaning: "A tenant limit has refused a request within the last minute.",
 		Remedy:  `check the usage, and raise the limit with "pstorage quota" if necessary`,
-		Event:   Event{Ended: "{has|have} stopped exceeding the tenant limits"},
+		Event:   Event{Heals: true, Ended: "{has|have} stopped exceeding the tenant limits"},
 	})
 	ScrubOverdue = define(Row{
 		Code: "scrub-overdue", System: Volumes, Severities: []Severity{Warning}, Runbook: "how-to/scrub.md",
 		Meaning: "No scrub has covered all data in 30 days.",
 		Remedy:  `check "pstorage scrub --status", and run "pstorage scrub" or raise mds.wd.verify_rate`,
-		Event:   Event{Ended: "scrubbing is no longer overdue"},
+		Event:   Event{Level: Error, Ended: "scrubbing is no longer overdue"},
 	})
 	ReplicasDiverged = define(Row{
 		Code: "replicas-diverged", System: Volumes, Severities: []Severity{Degraded}, Runbook: "troubleshooting/corruption.md",
@@ -111,7 +112,7 @@ var (
 		Code: "torn-blocks-kept", System: Volumes, Severities: []Severity{Warning}, Runbook: "troubleshooting/power-outage.md",
 		Meaning: "After a crash, blocks that failed their checksums were kept as interrupted writes. They may be corrupt.",
 		Remedy:  checkGuest,
-		Event:   Event{Ended: "the kept blocks were acknowledged"},
+		Event:   Event{Level: Error, Ended: "the kept blocks were acknowledged"},
 	})
 	LossSearch = define(Row{
 		Code: "loss-search", System: Volumes, Severities: []Severity{Warning, Unknown}, Runbook: "troubleshooting/lost-chunks.md", Transient: true,
@@ -135,13 +136,13 @@ var (
 		Code: "writes-lost", System: Volumes, Severities: []Severity{Warning}, Runbook: "troubleshooting/power-outage.md",
 		Meaning: "A volume may be missing writes that were not flushed. After the loss of a write journal, flushed ones may be missing too.",
 		Remedy:  checkGuest,
-		Event:   Event{Ended: "the possible loss of writes was acknowledged"},
+		Event:   Event{Level: Error, Ended: "the possible loss of writes was acknowledged"},
 	})
 	ClientRefused = define(Row{
 		Code: "client-refused", System: Volumes, Severities: []Severity{Warning}, Runbook: "how-to/claims.md",
 		Meaning: "A client is refused because it has a claim to earlier data of the same name.",
 		Remedy:  `stop its old guest or remove its old device, and then run "pstorage claims clear"; "pstorage claims list" shows the names`,
-		Event:   Event{Ended: "no client is refused any more"},
+		Event:   Event{Level: Error, Ended: "no client is refused any more"},
 	})
 	RecoveryUncertain = define(Row{
 		Code: "recovery-uncertain", System: Volumes, Severities: []Severity{Blocked}, Runbook: "how-to/erasure-coding.md",
@@ -154,7 +155,7 @@ var (
 		Runbook: "troubleshooting/quorum.md#accept-the-result-of-mds-recover",
 		Meaning: "After mds-recover, a volume may not have its latest data, size or name.",
 		Remedy:  `check the data, and then run "pstorage accept-recovery"`,
-		Event:   Event{Ended: "{is|are} no longer doubtful"},
+		Event:   Event{Level: Error, Ended: "{is|are} no longer doubtful"},
 	})
 	CompactionNoSpace = define(Row{
 		Code: "compaction-no-space", System: Volumes, Severities: []Severity{Warning}, Runbook: "troubleshooting/low-space.md",
@@ -166,13 +167,13 @@ var (
 		Code: "merge-stalled", System: Volumes, Severities: []Severity{Warning}, Runbook: "how-to/snapshots.md",
 		Meaning: "Deleted snapshots have waited 15 minutes for a chunk server to merge them.",
 		Remedy:  "start or upgrade the chunk server, or check its log, its disk and its free space",
-		Event:   Event{Ended: "the merge of deleted snapshots is no longer stalled"},
+		Event:   Event{Level: Error, Ended: "the merge of deleted snapshots is no longer stalled"},
 	})
 	WritesNotDurable = define(Row{
 		Code: "writes-not-durable", System: Volumes, Severities: []Severity{Warning}, Runbook: "how-to/iscsi.md",
 		Meaning: "A volume's write cache is never flushed, or its front end is too old to disable the cache.",
 		Remedy:  `run "pstorage set-attr VOLUME write-cache=off", or upgrade and restart the front end`,
-		Event:   Event{Settles: recovering, Ended: "no longer {has|have} an unsafe write cache"},
+		Event:   Event{Level: Error, Settles: recovering, Ended: "no longer {has|have} an unsafe write cache"},
 	})
 	FrontEndGone = define(Row{
 		Code: "front-end-gone", System: Volumes, Severities: []Severity{Degraded}, Runbook: "troubleshooting/server-down.md",

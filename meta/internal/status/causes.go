@@ -46,6 +46,7 @@ func (e Explainer) Explain(v *fsm.View, all health.List) health.List {
 	}
 	maintained := inMaintenance(v)
 	e.markPlanned(all, absent, maintained)
+	excuseStandbyPaths(all, absent, maintained)
 	hosts := e.deadHosts(v, absent)
 	blameMaintenance(absent, hosts, maintained)
 	e.blameDisks(v, all, absent)
@@ -72,6 +73,23 @@ func (e Explainer) markPlanned(all health.List, absent []*health.Condition, main
 	for i := range all {
 		if c := &all[i]; stopped > 0 && crashed == 0 && c.Severity == health.Degraded && slices.Contains(consequences, c.Code) {
 			c.Planned = true
+		}
+	}
+}
+
+// excuseStandbyPaths marks the lost standby paths as planned while the only front ends that are
+// down are in maintenance.
+func excuseStandbyPaths(all health.List, absent []*health.Condition, maintained map[subject]string) {
+	serviced, crashed := false, false
+	for _, c := range absent {
+		if c.Code == catalog.HANodeSilent {
+			planned := maintained[subject{c.Kind, c.Object}] != ""
+			serviced, crashed = serviced || planned, crashed || !planned
+		}
+	}
+	for i := range all {
+		if all[i].Code == catalog.TargetStandbyDown && serviced && !crashed {
+			all[i].Planned = true
 		}
 	}
 }

@@ -83,7 +83,9 @@ func (r *record) conditions(holding health.List, certain bool) {
 func (r *record) clusterHealth(holding health.List) health.List {
 	c := health.Condition{Code: catalog.ClusterHealth, Severity: health.Warning, Since: r.now, Planned: true}
 	for _, h := range holding {
-		if h.Severity > health.Warning && r.now.Sub(h.Since) >= KindOf(h.Code.String()).Settles {
+		kind, age := KindOf(h.Code.String()), r.now.Sub(h.Since)
+		mayPass := blocks(h) && age < kind.Escalates // the summary must not alert before its cause
+		if h.Severity > health.Warning && age >= kind.Settles && !mayPass {
 			c.Severity, c.Since, c.Planned = max(c.Severity, h.Severity), earlier(c.Since, h.Since), c.Planned && h.Planned
 		}
 	}
@@ -103,7 +105,7 @@ func (r *record) facts(holding health.List, stands map[key]*fsmpb.StandingCondit
 	type group struct{ code, of string }
 	groups := map[group][]*fact{}
 	for _, c := range holding {
-		f, all := factOf(c), key{c.Code.String(), c.Kind, ""}
+		f, all := r.factOf(c), key{c.Code.String(), c.Kind, ""}
 		if r.now.Sub(c.Since) >= f.kind.Settles || stands[f.key()] != nil || stands[all] != nil {
 			groups[group{all.code, c.Kind}] = append(groups[group{all.code, c.Kind}], f)
 		}
@@ -138,27 +140,25 @@ func (f *fact) become(k key, facts map[key]*fact, stands map[key]*fsmpb.Standing
 	}
 }
 
-func factOf(c health.Condition) *fact {
-	f := &fact{kind: KindOf(c.Code.String()), of: c.Kind, host: c.Host, what: c.What, since: c.Since, follows: c.Follows, grade: gradeOf(c)}
-	f.severity = f.kind.Severity
-	if c.Severity == health.Blocked || c.Severity == health.Failure {
-		f.severity = Error
-	}
-	if c.Planned {
-		f.severity = Info
-	}
+func (r *record) factOf(c health.Condition) *fact {
+	f := &fact{kind: KindOf(c.Code.String()), of: c.Kind, host: c.Host, what: c.What, since: c.Since, follows: c.Follows}
+	f.severity = r.severityOf(c, f.kind)
+	f.grade = gradeOf(c, f.severity)
 	if c.Object != "" {
 		f.objects = []string{c.Object}
 	}
 	return f
 }
 
-// gradeOf orders conditions by their severity; then by whether they are an alarm; then by their
-// step.
-func gradeOf(c health.Condition) uint64 {
+// gradeOf orders conditions by their severity; then by whether they are unplanned; then by whether
+// they alert; then by their step. Grades are stored, so the bits keep their places.
+func gradeOf(c health.Condition, event Severity) uint64 {
 	grade := uint64(c.Severity)<<9 + uint64(c.Step)
 	if !c.Planned {
 		grade += 1 << 8
+	}
+	if event == Error {
+		grade += 1 << 7
 	}
 	return grade
 }

@@ -114,6 +114,8 @@ type Log struct {
 	observed chan struct{} // holds one: Observe was called
 
 	writing chan struct{} // held during a commit; not a mutex, so that a waiter can give up
+	// followed has when each present condition was last part of another's event. Guarded by writing.
+	followed map[health.Identity]time.Time
 
 	mu      sync.Mutex
 	queue   []happened
@@ -229,6 +231,8 @@ func (l *Log) Write(ctx context.Context) {
 			return fsm.ErrLevel
 		}
 		r = newRecord(v, time.Now(), servers)
+		l.followed = noteFollowers(l.followed, holding)
+		r.followed = l.followed
 		r.happened(queue)
 		if looked {
 			r.conditions(holding, time.Since(l.began) >= uncertain)

@@ -217,10 +217,10 @@ func TestWhatLastsTakesThePlaceOfItsBeginning(t *testing.T) {
 func TestAConditionThatGetsGraverIsSaidAgain(t *testing.T) {
 	run(t, fsm.Level, func(c *cluster) {
 		for _, s := range []health.Severity{health.Warning, health.Blocked, health.Warning} {
-			c.holding = health.List{{Code: catalog.RoomScarce, Severity: s, What: health.Word(s)}}
+			c.holding = health.List{{Code: catalog.WorkPaused, Severity: s, What: health.Word(s), Since: time.Now()}}
 			c.pass(time.Minute)
 		}
-		c.says("room-scarce", "Warning", "Blocked !")
+		c.says("work-paused", "Warning", "Blocked !")
 		if last := c.list(&metapb.ListEventsRequest{}).Events; last[len(last)-1].Severity != Info { // the cluster is healthy again
 			t.Errorf("%v", last)
 		}
@@ -301,7 +301,7 @@ func TestEveryEventFits(t *testing.T) {
 	run(t, fsm.Level, func(c *cluster) {
 		long := strings.Repeat("\x1b\xff€", 2000)
 		c.begins(code, health.Warning, long, long[3:])
-		c.begins("requests-wait", health.Blocked, long)
+		c.begins("no-room", health.Blocked, long)
 		c.log.Report(Event{Code: "setting-changed", Objects: []string{long}, What: long})
 		c.pass(time.Second)
 		list := c.list(&metapb.ListEventsRequest{}).Events

@@ -12,6 +12,7 @@ import (
 	"pstorage/internal/retry"
 	"pstorage/meta/fsm"
 	"pstorage/meta/fsm/fsmpb"
+	"pstorage/meta/monitoring/health"
 )
 
 const (
@@ -22,6 +23,10 @@ const (
 	// firstPause and lastPause bound how long a repetition waits to be written.
 	firstPause = time.Second
 	lastPause  = 5 * time.Minute
+
+	// A failure persists if it has been repeated so often, and for so long.
+	persistentCount = 10
+	persistentTime  = 15 * time.Minute
 
 	maxText    = 800 // bytes of a message
 	maxObjects = 800 // bytes of all objects of an event that are listed
@@ -36,9 +41,10 @@ type record struct {
 	servers  Servers
 	entry    *fsmpb.RecordEvents
 	active   []*fsmpb.StandingCondition
-	earlier  map[string]*fsmpb.Event // the last event of each name and objects
-	lately   map[string]int          // how many lines each code has among those
-	deferred []happened              // repetitions that are to be written later
+	earlier  map[string]*fsmpb.Event       // the last event of each name and objects
+	lately   map[string]int                // how many lines each code has among those
+	followed map[health.Identity]time.Time // see Log
+	deferred []happened                    // repetitions that are to be written later
 }
 
 func newRecord(v *fsm.View, now time.Time, servers Servers) *record {
@@ -124,10 +130,17 @@ func (r *record) happened(all []happened) {
 }
 
 func (r *record) add(h happened) {
-	if e := h.event(); r.waits(e) {
+	e := h.event()
+	if r.waits(e) {
 		r.deferred = append(r.deferred, h)
-	} else {
-		r.append(e)
+		return
+	}
+	r.append(e)
+	if KindOf(e.Code).Retried && e.Count >= persistentCount && r.now.Sub(time.UnixMilli(e.First)) >= persistentTime {
+		alarm := h.event()
+		if alarm.Severity = uint32(Error); r.earlier[identity(alarm)] == nil {
+			r.append(alarm)
+		}
 	}
 }
 

@@ -23,11 +23,14 @@ var Systems = []string{Journal, Metadata, Volumes, Serving, Trust, Network, Sett
 type Kind struct {
 	Code     string
 	System   string
-	Severity Severity // of most; a condition that makes users wait is an Error
+	Severity Severity // of most; a condition can escalate (catalog.Event.LevelAt)
 	Object   string   // kind of the objects, unless a condition names it
 	// Hourly bounds the lines of an hour, so that a script or an intruder cannot push everything
 	// else out of the log; 0: there is no bound.
 	Hourly int
+	// Retried occurrences are failures of work that is repeated every minute. If they persist, they
+	// are an Error once an hour.
+	Retried bool
 
 	catalog.Event // of conditions only
 }
@@ -41,8 +44,9 @@ const (
 // Kinds has all events: those of the catalog's conditions, and the others.
 var Kinds = append(conditionKinds(), occurrences...)
 
+var severities = map[catalog.Level]Severity{catalog.Info: Info, catalog.Warn: Warning, catalog.Error: Error}
+
 func conditionKinds() (all []Kind) {
-	severities := map[catalog.Level]Severity{catalog.Info: Info, catalog.Warn: Warning, catalog.Error: Error}
 	for _, row := range catalog.Rows() {
 		if row.Event.Ended != "" {
 			all = append(all, Kind{Code: row.Code, System: row.System, Severity: severities[row.Event.Level], Event: row.Event})
@@ -100,7 +104,7 @@ var occurrences = []Kind{
 	{Code: "snapshot-deleted", System: Volumes, Object: health.Volume, Hourly: many},
 	{Code: "snapshot-switched", System: Volumes, Object: health.Volume, Hourly: many},
 	{Code: "snapshot-scheduled", System: Volumes},
-	{Code: "snapshot-failed", System: Volumes, Severity: Warning, Object: health.Volume, Hourly: few},
+	{Code: "snapshot-failed", System: Volumes, Severity: Warning, Object: health.Volume, Hourly: few, Retried: true},
 	{Code: "backup-configured", System: Volumes, Hourly: many},
 	{Code: "backup-created", System: Volumes, Object: health.Volume, Hourly: many},
 	{Code: "backup-error", System: Volumes, Severity: Warning, Object: health.Volume, Hourly: few},

@@ -93,7 +93,7 @@ type Condition struct {
 	Disables []Identity   // servers that it keeps from running, without their codes
 	Obstacle string       // a sentence on what keeps the missing replicas from being rebuilt
 	Doubt    bool         // the answer is still pending: it is no event, and a Warning that List.WithDoubts makes Unknown
-	Step     uint8        // rises as the condition gets worse: each step is an event
+	Step     uint8        // rises to at most 127 as the condition gets worse: each step is an event
 }
 
 // severities translates the words of the catalog.
