@@ -65,6 +65,18 @@ var (
 		Remedy:  `run "pstorage flatten VOLUME", or give the parent the same replicas and failure domain`,
 		Event:   Event{Settles: recovering, Together: true, Ended: "no clone has a parent with less redundancy any longer"},
 	})
+	TierMismatch = define(Row{
+		Code: "tier-mismatch", System: Volumes, Severities: []Severity{Warning}, Runbook: "how-to/placement.md#use-storage-tiers",
+		Meaning: "A volume has replicas or shards on another tier than its attributes specify. They move to that tier when it can hold them.",
+		Remedy:  `add disks with "pstorage disk add DEVICE --tier N", free space on the tier, or choose another with "pstorage set-attr VOLUME tier=N"`,
+		Event:   Event{Settles: recovering, Escalates: outage, Together: true, Ended: "all volumes are on their tiers again"},
+	})
+	ParentSlower = define(Row{
+		Code: "parent-slower", System: Volumes, Severities: []Severity{Warning}, Runbook: "how-to/placement.md#use-storage-tiers",
+		Meaning: "A clone shares data with a parent on a slower tier than the clone's attributes specify.",
+		Remedy:  `run "pstorage flatten VOLUME", or move the parent to the same tier with "pstorage set-attr PARENT tier=N"`,
+		Event:   Event{Settles: recovering, Together: true, Ended: "no clone reads from a slower tier any longer"},
+	})
 	PackingStalled = define(Row{
 		Code: "packing-stalled", System: Volumes, Severities: []Severity{Warning}, Runbook: "how-to/erasure-coding.md",
 		Meaning: "Chunks cannot be packed, because too few failure domains are available or chunk servers are not upgraded. It also reports why " +

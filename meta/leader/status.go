@@ -58,7 +58,7 @@ func (l *Leader) sources() []health.Source {
 	return []health.Source{m.UnreachableServers, m.RecoveredMetadata, review.Conditions, review.UnknownServers(l.sessions),
 		m.StoppedRecovery, m.DiskFaults, m.ChunkServers, l.copies, m.MetadataServers, m.Volumes, l.licenseConditions, m.LowSpace,
 		m.PausedWork, l.history.Conditions, m.RebuildSpace, l.fullServers, l.awaitedBlocks, l.outsideNetworks, l.disks.Conditions, l.writeCaches.conditions,
-		refusedClients, budget.Tokens, l.limits.Conditions}
+		m.Tiers, refusedClients, budget.Tokens, l.limits.Conditions}
 }
 
 // Watch adds a source to the cluster's health.

@@ -34,6 +34,10 @@ import (
 	"pstorage/meta/chunks/topology"
 )
 
+// RoomChunks is how many chunks must fit on a server before a replica moves there for its tier or
+// failure domain.
+const RoomChunks = 2
+
 // Server is a chunk server as it is now.
 type Server struct {
 	topology.Place

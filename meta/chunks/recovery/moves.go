@@ -13,14 +13,9 @@ import (
 	"pstorage/meta/rules"
 )
 
-const (
-	// maxMoves is the most chunks that are moved at a time, so that missing replicas do not wait for
-	// moves.
-	maxMoves = 256
-	// roomChunks is how many chunks must fit on a server before a replica moves there for its tier or
-	// failure domain.
-	roomChunks = 2
-)
+// maxMoves is the most chunks that are moved at a time, so that missing replicas do not wait for
+// moves.
+const maxMoves = 256
 
 // moves is what the engine remembers of replicas that should be elsewhere. It only saves searches,
 // so all of it may be lost. Only Run uses it.
@@ -221,7 +216,7 @@ func (m *mover) improve(k fsm.ChunkKey, c *fsm.Chunk, f *fsm.File, want placemen
 	if len(m.active) >= maxMoves {
 		return
 	}
-	switch to, ok := m.fleet.Better(c.Insync, want, m.roomy, roomChunks*f.Policy.ChunkSize); {
+	switch to, ok := m.fleet.Better(c.Insync, want, m.roomy, balance.RoomChunks*f.Policy.ChunkSize); {
 	case !ok:
 	case m.targets[to] >= maxPerTarget, m.admit(to, balance.Background, m.sizeOf(c, f)) == balance.Busy:
 		m.deferred.Add(k)

@@ -66,6 +66,7 @@ type Monitor struct {
 	surveyor     surveyor
 	rebuildSpace rebuildSpace
 	volumeHealth volumeHealth
+	tiers        tierSurvey
 }
 
 // NewMonitor returns a monitor that watches no source of conditions yet.
