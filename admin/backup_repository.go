@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io"
 	"time"
 
 	"golang.org/x/time/rate"
@@ -28,6 +29,7 @@ type RepositoryOptions struct {
 // use.
 type Repository struct {
 	repo        *repo.Repository
+	closer      io.Closer // of the store; may be nil
 	name        string
 	location    string
 	reads       *rate.Limiter // paces reads from the cluster; nil: unlimited
@@ -52,13 +54,19 @@ func OpenRepository(ctx context.Context, o RepositoryOptions) (*Repository, erro
 }
 
 func (o RepositoryOptions) open(ctx context.Context, open func(context.Context, objects.Store, []byte) (*repo.Repository, error)) (_ *Repository, err error) {
-	store := o.Store
+	r, store := &Repository{name: o.Name}, o.Store
+	defer func() {
+		if err != nil {
+			r.Close()
+		}
+	}()
 	if store == nil {
 		if store, err = objects.Open(o.Location); err != nil {
 			return nil, withCode(backupError(err), Invalid)
 		}
+		r.closer, _ = store.(io.Closer)
 	}
-	r := &Repository{name: o.Name, location: store.String()}
+	r.location = store.String()
 	if o.Bandwidth > 0 {
 		store, r.reads = objects.Limit(store, o.Bandwidth), rate.NewLimiter(rate.Limit(o.Bandwidth), repo.BlockSize)
 	}
@@ -69,6 +77,14 @@ func (o RepositoryOptions) open(ctx context.Context, open func(context.Context, 
 		return nil, Errorf(Refused, "%s holds a different repository than the one that is registered as %s; check the location and its mount", r, o.Name)
 	}
 	return r, nil
+}
+
+// Close releases the directory of a repository, so that it can be unmounted. The garbage collector
+// does that for one that is not closed. r may be nil.
+func (r *Repository) Close() {
+	if r != nil && r.closer != nil {
+		_ = r.closer.Close() // everything that was written has been synced
+	}
 }
 
 // ID returns the identity of the repository, which does not depend on its location.

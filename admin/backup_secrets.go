@@ -58,7 +58,8 @@ func (c *Client) CheckPasswordCopy(ctx context.Context, name string, password []
 // host that cannot open it with the present settings either has nothing to lose.
 func (c *Client) TryRegistration(ctx context.Context, changed *metapb.BackupAccess) error {
 	r := newRegistration(changed)
-	_, err := OpenRepository(ctx, r.RepositoryOptions)
+	opened, err := OpenRepository(ctx, r.RepositoryOptions)
+	opened.Close()
 	if err == nil {
 		return nil
 	}
@@ -66,8 +67,9 @@ func (c *Client) TryRegistration(ctx context.Context, changed *metapb.BackupAcce
 	if errPresent != nil {
 		return err
 	}
-	if _, errPresent = OpenRepository(ctx, present.RepositoryOptions); errPresent != nil {
+	if opened, errPresent = OpenRepository(ctx, present.RepositoryOptions); errPresent != nil {
 		return ctx.Err()
 	}
+	opened.Close()
 	return err
 }

@@ -48,6 +48,7 @@ func (w backupWorker) runVerify(ctx context.Context, spec []byte, progress func(
 	if worker.IsDeclined(err) {
 		return err
 	}
+	defer r.Close()
 	if err == nil && job.RenewLocks {
 		err = w.renewLocks(ctx, r, job)
 	}

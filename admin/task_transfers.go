@@ -49,6 +49,7 @@ func (c *Client) StartRestore(ctx context.Context, repository, backup string, o 
 		return views.Task{}, err
 	}
 	r, err := c.OpenRegistered(ctx, repository)
+	defer r.Close()
 	if err == nil {
 		r, err = r.restoringTo(ctx, c)
 	}
@@ -120,6 +121,7 @@ func (a *taskAttempt) transfer(ctx context.Context, work func(*Client, *Reposito
 	if err != nil {
 		return repositoryFailure{err}
 	}
+	defer r.Close()
 	r.remote = true
 	var notices noticeLog
 	config := a.c.config

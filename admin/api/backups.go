@@ -112,6 +112,7 @@ func (c *caller) listBackups(ctx context.Context, in *struct {
 	if err != nil {
 		return nil, err
 	}
+	defer r.Close()
 	var names []string
 	if in.Volume != "" {
 		names = append(names, in.Volume)
@@ -194,6 +195,7 @@ func (c *caller) deleteBackup(ctx context.Context, in *struct {
 	if err != nil {
 		return nil, err
 	}
+	defer r.Close()
 	plan, err := r.PlanDeleteBackups(ctx, backupName(in.Backup))
 	if err != nil {
 		return nil, missing(err, "backup", in.Backup)

@@ -113,6 +113,7 @@ func (c *Console) listRepository(ctx context.Context, name, volume string) ([]vi
 	if err != nil {
 		return nil, err
 	}
+	defer r.Close()
 	if volume == "" {
 		return r.Backups(ctx)
 	}

@@ -15,12 +15,17 @@ import (
 	"sync/atomic"
 
 	"golang.org/x/sys/unix"
+
+	"pstorage/internal/opendir"
 )
 
 // directory keeps each object in a file whose path below root is the key. Only Open creates root,
 // so that a file system that is not mounted is never mistaken for an empty store.
+//
+// The first request opens root, and all requests work in that directory, even if it is unmounted.
 type directory struct {
 	root      string
+	opened    atomic.Pointer[opendir.Dir]
 	nextSweep atomic.Int64 // Unix time by the file system's clock
 }
 
@@ -40,7 +45,32 @@ func openDirectory(root string, create bool) (Store, error) {
 
 func (d *directory) String() string { return d.root }
 
-func (d *directory) path(key string) string { return filepath.Join(d.root, key) }
+// Close implements io.Closer. Later requests fail.
+func (d *directory) Close() error {
+	if dir := d.opened.Load(); dir != nil {
+		return dir.Close()
+	}
+	return nil
+}
+
+// inRoot runs an operation that uses path.
+func (d *directory) inRoot(operation func() error) error {
+	if d.opened.Load() == nil {
+		dir, err := opendir.Open(d.root)
+		if isMissing(err) {
+			return errNoRoot
+		} else if err != nil {
+			return explainErrno(err)
+		}
+		if !d.opened.CompareAndSwap(nil, dir) {
+			dir.Close()
+		}
+	}
+	dir := d.opened.Load()
+	return dir.Use(func() error { return d.explain(dir.Explain(operation())) })
+}
+
+func (d *directory) path(key string) string { return d.opened.Load().Path(key) }
 
 func (d *directory) Get(ctx context.Context, key string) (data []byte, err error) {
 	err = d.request(ctx, "read", key, func() error {
@@ -135,10 +165,10 @@ func (d *directory) List(ctx context.Context, prefix string) iter.Seq2[Info, err
 		}
 		if err == nil {
 			// The walk skips what disappears, which must not hide the loss of the whole store.
-			err = d.checkRoot()
+			err = d.call(ctx, d.checkRoot)
 		}
 		if err != nil {
-			yield(Info{}, failed("list", d, prefix, d.explain(err)))
+			yield(Info{}, failed("list", d, prefix, err))
 		}
 	}
 }
@@ -171,11 +201,14 @@ func (d *directory) walk(ctx context.Context, dir, prefix string, yield func(Inf
 
 func (d *directory) yieldFile(ctx context.Context, key string, yield func(Info, error) bool) error {
 	var info fs.FileInfo
-	err := d.call(ctx, func() (err error) { info, err = os.Stat(d.path(key)); return err })
+	err := d.call(ctx, func() (err error) {
+		if info, err = os.Stat(d.path(key)); isMissing(err) {
+			return nil
+		}
+		return err
+	})
 	switch {
-	case isMissing(err):
-		return nil
-	case err != nil:
+	case err != nil || info == nil:
 		return err
 	case info.Mode().IsRegular() && !yield(Info{key, info.Size(), info.ModTime()}, nil):
 		return errStopped
@@ -225,18 +258,26 @@ func (d *directory) request(ctx context.Context, verb, key string, operation fun
 	if err := CheckKey(key); err != nil {
 		return err
 	}
-	return failed(verb, d, key, d.call(ctx, func() error { return d.explain(operation()) }))
+	return failed(verb, d, key, d.call(ctx, operation))
 }
 
+var errNoRoot = fmt.Errorf("%w. Check the path and that its file system is mounted", ErrNoBucket)
+
+// checkRoot fails if root was deleted. Such a directory can still be opened, but not read.
 func (d *directory) checkRoot() error {
-	_, err := os.Stat(d.root + "/")
+	f, err := os.Open(d.path("."))
+	if err != nil {
+		return err
+	}
+	defer f.Close()
+	_, err = unix.Getdents(int(f.Fd()), make([]byte, unix.PathMax))
 	return err
 }
 
 // explain maps an error of the file system to the errors of this package.
 func (d *directory) explain(err error) error {
 	if (isMissing(err) || errors.Is(err, ErrNotFound)) && isMissing(d.checkRoot()) {
-		return fmt.Errorf("%w. Check the path and that its file system is mounted", ErrNoBucket)
+		return errNoRoot
 	}
 	return explainErrno(err)
 }

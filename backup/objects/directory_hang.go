@@ -34,5 +34,5 @@ func (d *directory) call(ctx context.Context, operation func() error) error {
 	calls.Store(c, nil)
 	defer calls.Delete(c)
 	defer stall.Progress(ctx)
-	return operation()
+	return d.inRoot(operation)
 }

@@ -1,6 +1,8 @@
 package objects_test
 
 import (
+	"io"
+	"io/fs"
 	"os"
 	"path/filepath"
 	"syscall"
@@ -89,4 +91,23 @@ func TestDirectoryOnAFullOrReadOnlyFileSystem(t *testing.T) {
 	wantError(t, s.Put(t.Context(), "b", nil), objects.ErrDenied, "read-only")
 	wantError(t, s.Delete(t.Context(), "a"), objects.ErrDenied, "read-only")
 	wantData(t, s, "a", random(900<<10))
+}
+
+// A rename stands for a lazy unmount, after which the path leads to an empty directory.
+func TestDirectoryKeepsWorkingWhereItBegan(t *testing.T) {
+	root, share := t.TempDir(), filepath.Join(t.TempDir(), "share")
+	s := open(t, objects.Location{URL: root})
+	put(t, s, "a/a", "a/b")
+	must(t, os.Rename(root, share))
+	must(t, os.Mkdir(root, 0o700))
+	put(t, s, "b/c")
+	must(t, s.Delete(t.Context(), "a/b"))
+	wantKeys(t, s, "", "a/a", "b/c")
+	wantKeys(t, open(t, objects.Location{URL: share}), "", "a/a", "b/c")
+
+	must(t, s.(io.Closer).Close())
+	allFail(t, s, fs.ErrClosed, root)
+	if hidden, _ := os.ReadDir(root); len(hidden) > 0 {
+		t.Errorf("the bare mount point has %v", hidden)
+	}
 }

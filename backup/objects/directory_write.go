@@ -126,7 +126,7 @@ func (d *directory) syncParents(key string) error {
 			return err
 		}
 	}
-	return syncDir(d.root + "/")
+	return syncDir(d.path("."))
 }
 
 func syncDir(dir string) error {
@@ -177,7 +177,11 @@ func (d *directory) sweep(fresh *os.File) {
 
 func (d *directory) Delete(ctx context.Context, key string) error {
 	return d.request(ctx, "delete", key, func() error {
-		if err := unix.Unlink(d.path(key)); err != nil && !isMissing(err) {
+		err := unix.Unlink(d.path(key))
+		if isMissing(err) {
+			err = d.checkRoot()
+		}
+		if err != nil {
 			return err
 		}
 		// Empty directories would slow down every later listing.

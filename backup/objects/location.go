@@ -37,7 +37,8 @@ type Location struct {
 }
 
 // Open returns the store at a location. It sends no request, so a missing bucket or directory and
-// wrong credentials are reported by the store's methods.
+// wrong credentials are reported by the store's methods. A store that is an io.Closer keeps its
+// file system busy until it is closed.
 func Open(l Location) (Store, error) {
 	switch {
 	case l.URL == "":

@@ -91,6 +91,7 @@ func (t *task) duringUpgrade(ctx context.Context, use func(*admin.Repository) er
 	if err != nil {
 		return err
 	}
+	defer r.Close()
 	return use(r)
 }
 

@@ -122,12 +122,16 @@ func initRepository(ctx context.Context, t *task, o admin.RepositoryOptions) err
 	}
 	err := checkEmpty(o.Location)
 	if err == nil {
-		_, err = admin.InitRepository(ctx, o)
+		var created *admin.Repository
+		created, err = admin.InitRepository(ctx, o)
+		created.Close()
 	}
 	if admin.CodeOf(err) != admin.Exists {
 		return t.result(err, "created a repository in %s", o.Location)
 	}
-	switch _, err = admin.OpenRepository(ctx, o); admin.CodeOf(err) {
+	existing, err := admin.OpenRepository(ctx, o)
+	existing.Close()
+	switch admin.CodeOf(err) {
 	case admin.NotFound:
 		return admin.Errorf(admin.Exists, "%s is not empty; choose an empty or a new directory", o.Location)
 	case admin.Refused:
