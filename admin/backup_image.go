@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"os"
 	"sync/atomic"
 
 	"pstorage/admin/image"
@@ -39,7 +40,7 @@ func (r *Repository) RestoreToFile(ctx context.Context, name, file string, o Res
 	}
 	progress := BackupProgress{Volume: b.Volume, Count: 1, Size: b.Size}.reporter(o.Progress)
 	t := &conversion{transfer: &transfer{options: TransferOptions{Progress: func(position, _ int64) { progress(position) }}}}
-	err = t.newImage(file, func(partial string) error {
+	err = t.newImage(file, func(partial *os.File) error {
 		if m, _ := backupops.MetadataOf(b); format.Name == image.Raw || m.IsFile && o.Format == "" { // a file is already in its format
 			return r.catalog().WriteRaw(ctx, b, partial, progress)
 		}

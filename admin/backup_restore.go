@@ -249,6 +249,9 @@ func (r *Repository) restoreSmallFile(ctx context.Context, name, file, cluster s
 		return views.Restored{}, false, err
 	}
 	t := &conversion{transfer: &transfer{}}
-	err = t.newImage(file, func(partial string) error { return os.WriteFile(partial, content, 0o600) })
+	err = t.newImage(file, func(partial *os.File) error {
+		_, err := partial.Write(content)
+		return err
+	})
 	return views.Restored{Backup: backupops.View(b), File: file}, true, err
 }

@@ -124,7 +124,7 @@ func (t *conversion) write(ctx context.Context, to string, read func(use func(bl
 	} else if format.Name == image.OVA {
 		return Errorf(Invalid, "OVA files can only be read; write a .vmdk file instead")
 	}
-	return t.newImage(to, func(partial string) error {
+	return t.newImage(to, func(partial *os.File) error {
 		return read(func(source block.Device) error { return t.writeImage(ctx, source, partial, to, format) })
 	})
 }

@@ -17,6 +17,7 @@ import (
 	"pstorage/backup"
 	"pstorage/backup/stream"
 	"pstorage/blockstore/block"
+	"pstorage/internal/opendir"
 	"pstorage/meta/metapb"
 )
 
@@ -32,14 +33,23 @@ func imageError(err error) error {
 }
 
 // writeImage writes a disk to an image file that will later be renamed to inTheEnd.
-func (t *conversion) writeImage(ctx context.Context, source block.Device, file, inTheEnd string, format image.Format) error {
+func (t *conversion) writeImage(ctx context.Context, source block.Device, file *os.File, inTheEnd string, format image.Format) error {
 	if format.Name == image.Raw {
 		return writeRaw(ctx, t.watch(source), file)
 	}
-	return image.Serve(ctx, t.watch(source), true, func(disk *os.File) error { return imageError(image.Write(ctx, disk, file, inTheEnd, format)) })
+	err := image.Serve(ctx, t.watch(source), true, func(disk *os.File) error { return imageError(image.Write(ctx, disk, file.Name(), inTheEnd, format)) })
+	if err != nil {
+		return err
+	}
+	// qemu-img opens the file by its name. Every format has a header.
+	info, err := file.Stat()
+	if err == nil && info.Size() == 0 {
+		return fmt.Errorf("cannot write %s: %w", inTheEnd, opendir.ErrMoved)
+	}
+	return err
 }
 
-func writeRaw(ctx context.Context, source block.Device, file string) error {
+func writeRaw(ctx context.Context, source block.Device, file *os.File) error {
 	return backupops.FillRawFile(file, source.Size(), func(f *os.File) error { return copyDisk(ctx, f, deviceFile{source}) })
 }
 
@@ -60,8 +70,8 @@ func (t *conversion) convertDirectly(ctx context.Context, file string, format im
 	return t.newDisk(ctx, to, from.Size(), func(disk block.Device) error { return copyDisk(ctx, deviceFile{disk}, from) })
 }
 
-// newImage has write make a file, which gets its name when it is complete.
-func (t *conversion) newImage(file string, write func(unfinished string) error) error {
+// newImage has write fill an empty file, which gets its name when it is complete.
+func (t *conversion) newImage(file string, write func(unfinished *os.File) error) error {
 	if _, err := os.Lstat(file); err == nil {
 		return Errorf(Exists, "%s already exists", file)
 	}
@@ -75,15 +85,21 @@ func (t *conversion) newImage(file string, write func(unfinished string) error) 
 		err = t.track(TempResource{File: path})
 	}
 	if err == nil {
-		err = write(f.Name())
+		err = f.Truncate(0) // a killed command may have left other data
+	}
+	if err == nil {
+		err = write(f)
 	}
 	if err == nil {
 		err = f.Sync()
 	}
-	if err != nil {
-		return errors.Join(err, os.Remove(f.Name()))
+	if err == nil {
+		return publishFile(f, file)
 	}
-	return publishFile(f.Name(), file)
+	if isStill(f.Name(), f) {
+		err = errors.Join(err, os.Remove(f.Name()))
+	}
+	return err
 }
 
 // conversionPrefix begins the ids of imports that cannot be resumed, because only the command that

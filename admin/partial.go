@@ -11,6 +11,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"pstorage/internal/opendir"
 	"pstorage/internal/smallfile"
 )
 
@@ -91,27 +92,46 @@ func completeFile(f writtenFile, name string) error {
 	if err := f.Sync(); err != nil {
 		return errors.Join(err, f.Truncate(0))
 	}
-	return publishFile(f.Name(), name)
+	return publishFile(f, name)
 }
 
 // writtenFile has the methods of an *os.File that completeFile uses.
 type writtenFile interface {
 	Name() string
+	Stat() (fs.FileInfo, error)
 	Sync() error
 	Truncate(size int64) error
 }
 
-// publishFile gives a file its final name, durably. It does not replace another file.
-func publishFile(from, to string) error {
-	if err := os.Link(from, to); err != nil {
-		if errors.Is(err, fs.ErrExist) {
-			return Errorf(Exists, "%s already exists; the exported data is in %s", to, from)
-		}
-		if err := os.Rename(from, to); err != nil { // some file systems have no links
-			return err
-		}
-	} else if err := os.Remove(from); err != nil {
+// publishFile gives a file its final name in the same directory, durably. It does not replace
+// another file.
+func publishFile(f writtenFile, name string) error {
+	dir, err := opendir.Open(filepath.Dir(name))
+	if err != nil {
 		return err
 	}
-	return smallfile.SyncDir(filepath.Dir(to))
+	defer dir.Close()
+	from, to := dir.Path(filepath.Base(f.Name())), dir.Path(filepath.Base(name))
+	if !leadsTo(from, f) {
+		return fmt.Errorf("cannot complete %s: %s was deleted or replaced, or its file system was unmounted", name, f.Name())
+	}
+	switch err = os.Link(from, to); {
+	case errors.Is(err, fs.ErrExist):
+		return Errorf(Exists, "%s already exists; the exported data is in %s", name, f.Name())
+	case err != nil: // some file systems have no links
+		err = os.Rename(from, to)
+	default:
+		err = os.Remove(from)
+	}
+	if err == nil {
+		err = smallfile.SyncDir(dir.Path("."))
+	}
+	return dir.Explain(err)
+}
+
+// leadsTo is isStill for a name that may be a symbolic link.
+func leadsTo(name string, f writtenFile) bool {
+	now, errNow := os.Stat(name)
+	was, errWas := f.Stat()
+	return errNow == nil && errWas == nil && os.SameFile(now, was)
 }

@@ -78,19 +78,39 @@ func TestAnExportThatDidNotReachTheDiskStartsOver(t *testing.T) {
 
 func TestPublishingReplacesNoFile(t *testing.T) {
 	file := filepath.Join(t.TempDir(), "there")
-	if err := os.WriteFile(file, []byte("x"), 0o600); err != nil {
+	if err := publishFile(openWith(t, file, "x"), file+"2"); err != nil {
 		t.Fatal(err)
 	}
-	if err := publishFile(file, file+"2"); err != nil {
-		t.Fatal(err)
-	}
-	if err := os.WriteFile(file, []byte("y"), 0o600); err != nil {
-		t.Fatal(err)
-	}
-	if err := publishFile(file, file+"2"); !isConflict(err) {
+	if err := publishFile(openWith(t, file, "y"), file+"2"); !isConflict(err) {
 		t.Error(err)
 	}
 	if got, err := os.ReadFile(file + "2"); err != nil || string(got) != "x" {
 		t.Errorf("%q, %v", got, err)
+	}
+}
+
+func openWith(t *testing.T, name, content string) *os.File {
+	f, err := os.Create(name)
+	if err == nil {
+		t.Cleanup(func() { f.Close() })
+		_, err = f.WriteString(content)
+	}
+	if err != nil {
+		t.Fatal(err)
+	}
+	return f
+}
+
+// A rename of the directory stands for an unmount, which uncovers what an earlier command has left.
+func TestOnlyTheFileThatWasWrittenGetsTheName(t *testing.T) {
+	dir := t.TempDir()
+	name := filepath.Join(dir, "disk.raw")
+	err := (&conversion{transfer: &transfer{}}).newImage(name, func(f *os.File) error {
+		err := errors.Join(os.Rename(dir, filepath.Join(t.TempDir(), "share")), os.Mkdir(dir, 0o700))
+		openWith(t, name+partialSuffix, "stale")
+		return err
+	})
+	if _, statErr := os.Stat(name); err == nil || statErr == nil {
+		t.Errorf("another file was published: %v", err)
 	}
 }

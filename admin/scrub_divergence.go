@@ -45,6 +45,11 @@ func (s Scrubber) Dump(ctx context.Context, volume, directory string) ([]views.D
 	if err != nil {
 		return nil, err
 	}
+	dir, err := os.OpenRoot(directory)
+	if err != nil {
+		return nil, err
+	}
+	defer dir.Close()
 	blocks := []views.DivergedBlock{}
 	for _, c := range chunks {
 		d, err := callScrubs(ctx, s.c, "read diverged blocks", scrubpb.ScrubsClient.GetDivergence, c.Divergence.GetChunk())
@@ -53,7 +58,7 @@ func (s Scrubber) Dump(ctx context.Context, volume, directory string) ([]views.D
 		}
 		for _, b := range d.Blocks {
 			view := views.NewDivergedBlock(c, b)
-			if err := dumpVersions(view, b, directory); err != nil {
+			if err := dumpVersions(view, b, dir); err != nil {
 				return nil, err
 			}
 			blocks = append(blocks, view)
@@ -62,14 +67,15 @@ func (s Scrubber) Dump(ctx context.Context, volume, directory string) ([]views.D
 	return blocks, nil
 }
 
-func dumpVersions(view views.DivergedBlock, b *scrubpb.Divergence_Block, directory string) error {
+func dumpVersions(view views.DivergedBlock, b *scrubpb.Divergence_Block, dir *os.Root) error {
 	for i, v := range b.Versions {
 		if v.Content.GetKind() != scrubpb.Content_DATA {
 			continue
 		}
 		version := &view.Versions[i]
-		version.File = filepath.Join(directory, fmt.Sprintf("%d-%.12s", view.Offset, version.SHA256))
-		if err := os.WriteFile(version.File, v.Content.Data, 0o600); err != nil {
+		name := fmt.Sprintf("%d-%.12s", view.Offset, version.SHA256)
+		version.File = filepath.Join(dir.Name(), name)
+		if err := dir.WriteFile(name, v.Content.Data, 0o600); err != nil {
 			return err
 		}
 	}

@@ -100,12 +100,12 @@ func describeNew(files Files, name, file string, do func(*Tree) error) error {
 	if err := descriptor.CheckFile(file); err != nil {
 		return err
 	}
-	unlock, err := files.Lock()
+	t, err := lockTree(files, name)
 	if err != nil {
 		return err
 	}
-	defer unlock()
-	t := &Tree{files: files, name: name, isNew: true, unlock: unlock}
+	defer t.unlock()
+	t.isNew = true
 	if err := t.absent(name); err != nil {
 		return err
 	}

@@ -4,9 +4,11 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
+	"path/filepath"
 	"slices"
 
 	"pstorage/blockstore/block"
+	"pstorage/internal/opendir"
 	"pstorage/ploop/descriptor"
 	"pstorage/ploop/image"
 )
@@ -28,17 +30,40 @@ type Tree struct {
 	isNew  bool   // the descriptor does not exist yet
 	lazy   bool   // as image.Options.Lazy
 	unlock func()
+	// inPlace fails if the directory of the files was unmounted since it was locked. It may be nil.
+	inPlace func() error
+}
+
+// lockTree returns a tree without a descriptor.
+func lockTree(files Files, name string) (t *Tree, err error) {
+	t = &Tree{files: files, name: name}
+	if t.unlock, err = files.Lock(); err != nil {
+		return nil, err
+	}
+	if folder, isLocal := files.(Folder); isLocal {
+		if t.inPlace, err = opendir.Watch(filepath.Clean(string(folder))); err != nil {
+			t.unlock()
+			return nil, err
+		}
+	}
+	return t, nil
+}
+
+func (t *Tree) checkInPlace() error {
+	if t.inPlace == nil {
+		return nil
+	}
+	return t.inPlace()
 }
 
 // Open opens the disk of a descriptor. dir is the folder's absolute path, if it has one.
 func Open(files Files, name, dir string) (*Tree, error) {
-	unlock, err := files.Lock()
+	t, err := lockTree(files, name)
 	if err != nil {
 		return nil, err
 	}
-	t := &Tree{files: files, name: name, unlock: unlock}
 	if err := t.read(dir); err != nil {
-		unlock()
+		t.unlock()
 		return nil, fmt.Errorf("%s: %w", name, err)
 	}
 	return t, nil
@@ -77,7 +102,7 @@ func (t *Tree) Close() { t.unlock() }
 
 // save replaces the descriptor.
 func (t *Tree) save(d *descriptor.Descriptor) error {
-	if err := errors.Join(t.changeable(), d.Check()); err != nil {
+	if err := errors.Join(t.changeable(), d.Check(), t.checkInPlace()); err != nil {
 		return err
 	}
 	text := d.Marshal()
@@ -107,7 +132,7 @@ func (t *Tree) save(d *descriptor.Descriptor) error {
 		return err
 	}
 	t.Descriptor = d
-	return t.files.Sync()
+	return errors.Join(t.files.Sync(), t.checkInPlace())
 }
 
 // removeLeftover removes the temporary file of an interrupted command, unless it is an image.

@@ -2,7 +2,6 @@ package backupops
 
 import (
 	"context"
-	"errors"
 	"os"
 
 	"pstorage/backup"
@@ -10,20 +9,16 @@ import (
 	"pstorage/blockstore/block"
 )
 
-// FillRawFile makes an existing file a hole of a size, and has fill write the data.
-func FillRawFile(file string, size int64, fill func(*os.File) error) error {
-	f, err := os.OpenFile(file, os.O_WRONLY|os.O_TRUNC, 0) // a killed command may have left other data
-	if err != nil {
+// FillRawFile makes an empty file a hole of a size, and has fill write the data.
+func FillRawFile(f *os.File, size int64, fill func(*os.File) error) error {
+	if err := f.Truncate(size); err != nil { // fails early if the file system limits the size
 		return err
 	}
-	if err = f.Truncate(size); err == nil { // fails early if the file system limits the size
-		err = fill(f)
-	}
-	return errors.Join(err, f.Close())
+	return fill(f)
 }
 
-// WriteRaw replaces the contents of a file. Zeros become holes.
-func (c Catalog) WriteRaw(ctx context.Context, b *repo.Backup, file string, progress func(int64)) error {
+// WriteRaw fills an empty file. Zeros become holes.
+func (c Catalog) WriteRaw(ctx context.Context, b *repo.Backup, file *os.File, progress func(int64)) error {
 	return FillRawFile(file, b.Size, func(f *os.File) error {
 		err := c.Repo.Read(ctx, b, 0, func(offset int64, data []byte) error {
 			for at, run := range backup.NonZero(data, block.Size) {
