@@ -25,6 +25,7 @@ import (
 	"pstorage/cs/wire"
 	"pstorage/cs/wire/access"
 	"pstorage/internal/lockfile"
+	"pstorage/internal/opendir"
 	"pstorage/meta/client"
 	"pstorage/meta/discovery"
 	"pstorage/meta/metapb"
@@ -250,7 +251,12 @@ func (s *Server) open(ctx context.Context) (err error) {
 func (s *Server) openEngine(ctx context.Context) error {
 	fsys := s.cfg.Disk
 	if fsys == nil {
-		fsys = disk.OS{}
+		// The disk monitor notices an unmount only after seconds, and a short one not at all.
+		dir, err := opendir.Open(s.cfg.Dir)
+		if err != nil {
+			return err
+		}
+		fsys, s.close = disk.OS{Dir: dir}, append(s.close, dir)
 	}
 	boot, err := fsys.Boot()
 	if err != nil {

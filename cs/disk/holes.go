@@ -52,11 +52,11 @@ func (OS) CheckHoles(dir string) error {
 
 // probe opens a file that is in no folder.
 func probe(dir string) (*osFile, error) {
-	if f, err := openOS(dir, unix.O_RDWR|unix.O_TMPFILE); err == nil {
+	if f, err := (OS{}).open(dir, unix.O_RDWR|unix.O_TMPFILE); err == nil {
 		return f.(*osFile), nil
 	}
 	name := dir + "/" + probeName
-	f, err := openOS(name, unix.O_RDWR|unix.O_CREAT|unix.O_TRUNC)
+	f, err := (OS{}).open(name, unix.O_RDWR|unix.O_CREAT|unix.O_TRUNC)
 	if err != nil {
 		return nil, err
 	}

@@ -11,6 +11,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"pstorage/internal/opendir"
 	"pstorage/internal/smallfile"
 )
 
@@ -24,23 +25,43 @@ const (
 )
 
 // OS is the operating system's file system.
-type OS struct{}
+type OS struct {
+	// Dir, if set, serves the names at and below its path, even after it was unmounted.
+	Dir *opendir.Dir
+}
+
+// resolve returns the path at which a name is found.
+func (o OS) resolve(name string) string {
+	if o.Dir == nil {
+		return name
+	}
+	return o.Dir.Resolve(name)
+}
+
+// explain is mapError for an error about a resolved path.
+func (o OS) explain(err error) error {
+	if o.Dir != nil {
+		err = o.Dir.Explain(err)
+	}
+	return mapError(err)
+}
 
 var _ FS = OS{}
 
 // Create implements FS.
-func (OS) Create(name string) (File, error) {
-	return openOS(name, unix.O_RDWR|unix.O_CREAT|unix.O_EXCL)
+func (o OS) Create(name string) (File, error) {
+	return o.open(name, unix.O_RDWR|unix.O_CREAT|unix.O_EXCL)
 }
 
 // Open implements FS.
-func (OS) Open(name string) (File, error) { return openOS(name, unix.O_RDWR) }
+func (o OS) Open(name string) (File, error) { return o.open(name, unix.O_RDWR) }
 
-func openOS(name string, flags int) (File, error) {
+func (o OS) open(name string, flags int) (File, error) {
+	path := o.resolve(name)
 	for {
-		fd, err := unix.Open(name, flags|unix.O_CLOEXEC|unix.O_NOATIME, fileMode)
+		fd, err := unix.Open(path, flags|unix.O_CLOEXEC|unix.O_NOATIME, fileMode)
 		if err == unix.EPERM && flags&unix.O_CREAT == 0 { // only the owner of a file may use O_NOATIME
-			fd, err = unix.Open(name, flags|unix.O_CLOEXEC, fileMode)
+			fd, err = unix.Open(path, flags|unix.O_CLOEXEC, fileMode)
 		}
 		switch err {
 		case nil:
@@ -72,19 +93,21 @@ func inPlace(fs *unix.Statfs_t) bool {
 }
 
 // Rename implements FS.
-func (OS) Rename(from, to string) error { return mapError(os.Rename(from, to)) }
+func (o OS) Rename(from, to string) error {
+	return o.explain(os.Rename(o.resolve(from), o.resolve(to)))
+}
 
 // Remove implements FS.
-func (OS) Remove(name string) error { return mapError(os.Remove(name)) }
+func (o OS) Remove(name string) error { return o.explain(os.Remove(o.resolve(name))) }
 
 // MkdirAll implements FS.
-func (OS) MkdirAll(name string) error { return mapError(os.MkdirAll(name, dirMode)) }
+func (o OS) MkdirAll(name string) error { return o.explain(os.MkdirAll(o.resolve(name), dirMode)) }
 
 // List implements FS.
-func (OS) List(name string) ([]string, error) {
-	entries, err := os.ReadDir(name)
+func (o OS) List(name string) ([]string, error) {
+	entries, err := os.ReadDir(o.resolve(name))
 	if err != nil {
-		return nil, mapError(err)
+		return nil, o.explain(err)
 	}
 	names := make([]string, 0, len(entries))
 	for _, e := range entries {
@@ -99,21 +122,21 @@ func (OS) List(name string) ([]string, error) {
 }
 
 // SyncDir implements FS.
-func (OS) SyncDir(name string) error { return mapError(smallfile.SyncDir(name)) }
+func (o OS) SyncDir(name string) error { return o.explain(smallfile.SyncDir(o.resolve(name))) }
 
 // Allocated implements FS.
-func (OS) Allocated(name string) (int64, error) {
+func (o OS) Allocated(name string) (int64, error) {
 	var st unix.Stat_t
-	if err := unix.Stat(name, &st); err != nil {
+	if err := unix.Stat(o.resolve(name), &st); err != nil {
 		return 0, pathError("stat", name, err)
 	}
 	return st.Blocks * statBlock, nil
 }
 
 // Space implements FS.
-func (OS) Space(name string) (total, free uint64, err error) {
+func (o OS) Space(name string) (total, free uint64, err error) {
 	var st unix.Statfs_t
-	if err := unix.Statfs(name, &st); err != nil {
+	if err := unix.Statfs(o.resolve(name), &st); err != nil {
 		return 0, 0, pathError("statfs", name, err)
 	}
 	unit := uint64(st.Bsize)
@@ -124,9 +147,9 @@ func (OS) Space(name string) (total, free uint64, err error) {
 const minInodes = 8
 
 // OutOfInodes implements FS. A file system without a limit, such as Btrfs, reports a total of 0.
-func (OS) OutOfInodes(dir string) bool {
+func (o OS) OutOfInodes(dir string) bool {
 	var st unix.Statfs_t
-	return unix.Statfs(dir, &st) == nil && st.Files > 0 && st.Ffree < minInodes
+	return unix.Statfs(o.resolve(dir), &st) == nil && st.Files > 0 && st.Ffree < minInodes
 }
 
 // Boot implements FS.

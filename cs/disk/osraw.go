@@ -26,12 +26,12 @@ type osRaw struct {
 }
 
 // OpenRaw implements FS.
-func (OS) OpenRaw(name string) (Raw, error) {
-	f, err := openRaw(name, unix.O_RDONLY|unix.O_DIRECT)
+func (o OS) OpenRaw(name string) (Raw, error) {
+	f, err := openRaw(o.resolve(name), unix.O_RDONLY|unix.O_DIRECT)
 	if err != unix.EINVAL {
 		return f.orError(name, err)
 	}
-	f, err = openRaw(name, unix.O_RDONLY)
+	f, err = openRaw(o.resolve(name), unix.O_RDONLY)
 	if err == nil {
 		f.cached.Store(true)
 	}
@@ -42,6 +42,7 @@ func (f *osRaw) orError(name string, err error) (Raw, error) {
 	if err != nil {
 		return nil, pathError("open", name, err)
 	}
+	f.name = name
 	return f, nil
 }
 
@@ -54,7 +55,7 @@ func openRaw(name string, flags int) (*osRaw, error) {
 		}
 		switch err {
 		case nil:
-			return &osRaw{fd: fd, name: name}, nil
+			return &osRaw{fd: fd}, nil
 		case unix.EINTR:
 		default:
 			return nil, err

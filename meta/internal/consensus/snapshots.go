@@ -14,6 +14,7 @@ import (
 	"github.com/hashicorp/go-hclog"
 	"github.com/hashicorp/raft"
 
+	"pstorage/internal/opendir"
 	"pstorage/internal/smallfile"
 	"pstorage/meta/raft/raftstore"
 )
@@ -31,17 +32,26 @@ type Snapshots struct {
 	dir string
 	log hclog.Logger
 
-	stored func(Mark) error // is called when a new snapshot is durable; may be nil
+	inPlace func() error     // fails if the directory was unmounted
+	stored  func(Mark) error // is called when a new snapshot is durable; may be nil
 }
 
 // OpenSnapshots opens the snapshots in a metadata server's directory.
 func OpenSnapshots(dir string, log hclog.Logger) (*Snapshots, error) {
 	store, err := raft.NewFileSnapshotStoreWithLogger(filepath.Join(dir, SnapshotDir), SnapshotsKept, log)
-	return &Snapshots{FileSnapshotStore: store, dir: filepath.Join(dir, SnapshotDir, SnapshotDir), log: log}, err
+	if err != nil {
+		return nil, err
+	}
+	s := &Snapshots{FileSnapshotStore: store, dir: filepath.Join(dir, SnapshotDir, SnapshotDir), log: log}
+	s.inPlace, err = opendir.Watch(dir)
+	return s, err
 }
 
 // Create implements raft.SnapshotStore.
 func (s *Snapshots) Create(v raft.SnapshotVersion, index, term uint64, c raft.Configuration, at uint64, t raft.Transport) (raft.SnapshotSink, error) {
+	if err := s.inPlace(); err != nil { // Raft would create the directory again, and then truncate the log
+		return nil, err
+	}
 	sink, err := s.FileSnapshotStore.Create(v, index, term, c, at, t)
 	if err != nil {
 		return nil, err
@@ -56,7 +66,7 @@ type summingSink struct {
 }
 
 func (k summingSink) Close() error {
-	if err := k.SnapshotSink.Close(); err != nil {
+	if err := errors.Join(k.SnapshotSink.Close(), k.store.inPlace()); err != nil {
 		return err
 	}
 	sum, err := k.store.sum(k.ID())
