@@ -21,7 +21,7 @@ import (
 // Limits for reading snapshots.
 const (
 	snapshotReaders = 32               // requests served at a time
-	snapshotWait    = 30 * time.Second // for a replica that can serve the request; then ErrUnavailable
+	snapshotWait    = 30 * time.Second // of one attempt, for a replica that can serve the request
 	snapshotRetry   = 100 * time.Millisecond
 )
 
@@ -50,11 +50,13 @@ type Snapshot struct {
 	closed     atomic.Bool
 	deleted    atomic.Bool                 // a chunk server has said that it was deleted
 	checked    atomic.Pointer[[]*Snapshot] // its levels when it last existed
+	patient    atomic.Bool                 // see WaitLikeVolume
 	parentLeft bool                        // the parent was given up; guarded by mu
 
 	mu      sync.Mutex
 	queue   []*block.Request
 	readers int
+	waiting int        // readers whose first attempt has failed
 	idle    *sync.Cond // signals that readers has become 0
 	chunks  map[uint32]*snapshotChunk
 	known   map[uint32]*volumeServer
@@ -200,10 +202,7 @@ func (s *Snapshot) Submit(batch []*block.Request) {
 			continue
 		}
 		s.queue = append(s.queue, r)
-		if s.readers < snapshotReaders {
-			s.readers++
-			go s.serve()
-		}
+		s.addReader()
 	}
 	s.mu.Unlock()
 	if len(done) > 0 {
@@ -230,6 +229,14 @@ func (s *Snapshot) check(r *block.Request) error {
 
 func (s *Snapshot) named(err error) error { return fmt.Errorf("snapshot %s: %w", s.name, err) }
 
+// addReader starts a reader, unless there are enough. mu is held.
+func (s *Snapshot) addReader() {
+	if s.readers-s.waiting < snapshotReaders {
+		s.readers++
+		go s.serve()
+	}
+}
+
 // serve is a reader's goroutine. It serves requests until none is left.
 func (s *Snapshot) serve() {
 	for {
@@ -247,7 +254,7 @@ func (s *Snapshot) serve() {
 		}
 		s.mu.Unlock()
 		if r.Err = s.awaitTurn(r); r.Err == nil {
-			r.Err = s.read(r.Data, r.Offset)
+			r.Err = s.read(r)
 		}
 		block.CompleteAll([]*block.Request{r})
 	}

@@ -52,22 +52,34 @@ func (s *Snapshot) changed(ctx context.Context, since *Snapshot, offset, length 
 	case since.deleted.Load():
 		return nil, since.named(ErrSnapshotDeleted)
 	}
-	ctx, cancel := context.WithTimeout(ctx, snapshotWait)
-	defer cancel()
-	defer context.AfterFunc(s.ctx, cancel)()
-	c := changeList{limit: limit}
+	var c changeList
+	err := s.persist(ctx, nil, func(ctx context.Context) error {
+		c = changeList{limit: limit}
+		if err := c.addRange(ctx, f, offset, length); err != nil {
+			return err
+		}
+		return cmp.Or(s.checkExists(ctx), since.checkExists(ctx))
+	})
+	if err != nil {
+		return nil, err
+	}
+	return c.list, nil
+}
+
+// addRange adds the changes in a range, until the list is full.
+func (c *changeList) addRange(ctx context.Context, f *snapshotDiff, offset, length int64) error {
 	for at, end := offset, offset+length; at < end && !c.full; {
 		n := min(end-at, compareSpan-at%compareSpan)
 		if f.empty(at, n) {
 			c.add(at, n, false, false)
 		} else if codes, err := f.codes(ctx, at, n); err != nil {
-			return nil, err
+			return err
 		} else {
 			c.addCodes(at, n, codes)
 		}
 		at += n
 	}
-	return c.list, cmp.Or(s.checkExists(ctx), since.checkExists(ctx))
+	return nil
 }
 
 // changeList is a list of changes. It merges neighbours of the same kind.

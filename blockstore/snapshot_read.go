@@ -14,14 +14,14 @@ import (
 	"pstorage/internal/retry"
 )
 
-// read reads data at an offset.
-func (s *Snapshot) read(data []byte, offset int64) error {
-	ctx, cancel := context.WithTimeout(s.ctx, snapshotWait)
-	defer cancel()
-	if err := s.readAt(ctx, data, offset); err != nil {
-		return err
-	}
-	return s.checkExists(ctx)
+// read serves a request.
+func (s *Snapshot) read(r *block.Request) error {
+	return s.persist(s.ctx, r, func(ctx context.Context) error {
+		if err := s.readAt(ctx, r.Data, r.Offset); err != nil {
+			return err
+		}
+		return s.checkExists(ctx)
+	})
 }
 
 // readAt reads data at an offset, one window at a time, until ctx ends.
@@ -252,14 +252,18 @@ func (s *Snapshot) Extents(ctx context.Context, offset, length int64, limit int)
 	if offset < 0 || length <= 0 || limit < 1 {
 		return nil, s.named(fmt.Errorf("cannot get the extents of %d bytes at offset %d: %w", length, offset, block.ErrRange))
 	}
-	ctx, cancel := context.WithTimeout(ctx, snapshotWait)
-	defer cancel()
-	defer context.AfterFunc(s.ctx, cancel)()
-	e := extents{limit: limit}
-	if err := s.addExtents(ctx, &e, offset, length); err != nil {
-		return nil, s.named(err)
+	var e extents
+	err := s.persist(ctx, nil, func(ctx context.Context) error {
+		e = extents{limit: limit}
+		if err := s.addExtents(ctx, &e, offset, length); err != nil {
+			return s.named(err)
+		}
+		return s.checkExists(ctx)
+	})
+	if err != nil {
+		return nil, err
 	}
-	return e.list, s.checkExists(ctx)
+	return e.list, nil
 }
 
 // addExtents adds the extents of a range.

@@ -73,6 +73,7 @@ func NewVolumes(client *blockstore.Client, meta metapb.MetaClient, roomWait time
 			return nil, err
 		}
 		s.EnforceLimits()
+		s.WaitLikeVolume()
 		return volumeSnapshot{s}, nil
 	}
 	return v
