@@ -17,18 +17,24 @@ import (
 // RollbackPlan is the rollback of a volume to a snapshot, which discards what was written since the
 // newest snapshot.
 type RollbackPlan struct {
-	Snapshot views.Snapshot
-	Volume   views.Volume  // as it is now; each rollback changes its ID
-	Claims   []views.Claim // that the rollback invalidates
+	Snapshot   views.Snapshot
+	Volume     views.Volume  // as it is now; each rollback changes its ID
+	Claims     []views.Claim // that the rollback invalidates
+	LowOnSpace bool          // the trash is on, but needs the space of the present state
 }
 
-// Warning says that the rollback undoes an enlargement of the volume; empty: it does not.
+// Warning says that the trash may not keep the present state, or that the rollback undoes an
+// enlargement of the volume; empty: neither.
 func (p *RollbackPlan) Warning() string {
-	if p.Snapshot.Size >= p.Volume.Size {
-		return ""
+	var sentences []string
+	if p.LowOnSpace {
+		sentences = append(sentences, tightTrashWarning("the present state of "+p.Snapshot.Volume))
 	}
-	return fmt.Sprintf("The rollback shrinks %s from %s to %s, its size when the snapshot was taken.",
-		p.Snapshot.Volume, size.Format(p.Volume.Size), size.Format(p.Snapshot.Size))
+	if p.Snapshot.Size < p.Volume.Size {
+		sentences = append(sentences, fmt.Sprintf("The rollback shrinks %s from %s to %s, its size when the snapshot was taken.",
+			p.Snapshot.Volume, size.Format(p.Volume.Size), size.Format(p.Snapshot.Size)))
+	}
+	return strings.Join(sentences, " ")
 }
 
 // Question returns what to ask before the rollback, with the warning. It names the LUN of a
@@ -40,12 +46,13 @@ func (p *RollbackPlan) Question() string {
 		what = fmt.Sprintf("LUN %d of %s to snapshot %s", *s.LUN, s.Target, s.UUID)
 	}
 	effect := "All changes since its most recent snapshot will be lost. "
+	toTrash := p.Volume.TrashSeconds > 0 && !p.LowOnSpace
 	if s.Kept && p.Volume.ID == 0 {
 		effect = "This restores the deleted file. "
-	} else if s.Kept && p.Volume.TrashSeconds == 0 {
+	} else if s.Kept && !toTrash {
 		effect = "The snapshot is of an earlier file of that name. The contents of the present file will be lost. "
-	} else if p.Volume.TrashSeconds > 0 {
-		effect = "Its present state stays in the trash for up to " + p.Volume.Trash + ". "
+	} else if toTrash {
+		effect = "Its present state stays in the trash for up to " + p.Volume.Trash + ", unless its space is needed. "
 	}
 	return strings.TrimSpace("Roll back "+what+"? "+effect+p.Warning()) + claimsSentence(p.Claims)
 }
@@ -69,7 +76,8 @@ func (c *Client) PlanRollback(ctx context.Context, snapshot string) (*RollbackPl
 	if err != nil {
 		return nil, err
 	}
-	return &RollbackPlan{s, views.NewVolume(file), views.NewClaims(claims)}, nil
+	v := views.NewVolume(file)
+	return &RollbackPlan{s, v, views.NewClaims(claims), v.TrashSeconds > 0 && trashIsTight(ctx, c, v.Name)}, nil
 }
 
 // Rollback rolls a volume back, unless it is in use or was rolled back since the plan. If its last

@@ -169,6 +169,18 @@ func (c *Client) PurgeTrash(ctx context.Context, p *PurgeTrashPlan) error {
 	return nil
 }
 
+// trashIsTight reports whether the trash may purge the data of a volume at once. It asks the check
+// that decides about purges, and assumes so if that fails.
+func trashIsTight(ctx context.Context, c *Client, volume string) bool {
+	reply, err := callTrash(unconditional(ctx), c, metapb.TrashClient.ForecastTrash, &metapb.ForecastTrashRequest{Path: NamespacePath(volume)})
+	return reply.GetLowOnSpace() || err != nil && status.Code(err) != codes.Unimplemented
+}
+
+// tightTrashWarning says that the trash cannot be relied on for some data.
+func tightTrashWarning(what string) string {
+	return "The cluster is low on space, so the trash may purge " + what + " at once."
+}
+
 // goToTrash reports whether the trash keeps all volumes that are deleted with some LUNs. In case of
 // doubt it does not, so that a question warns of the loss.
 func (c *Client) goToTrash(ctx context.Context, luns []views.LUN) bool {
@@ -177,6 +189,6 @@ func (c *Client) goToTrash(ctx context.Context, luns []views.LUN) bool {
 			return false
 		}
 		v, err := c.Volume(unconditional(ctx), l.Volume)
-		return err != nil || v.TrashSeconds == 0 || l.Disk != ""
+		return err != nil || v.TrashSeconds == 0 || l.Disk != "" || trashIsTight(ctx, c, v.Name)
 	})
 }

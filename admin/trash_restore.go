@@ -1,6 +1,7 @@
 package admin
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -27,8 +28,17 @@ type RestoreTrashOptions struct {
 // RestoreTrashPlan is the return of one entry of the trash, or of those of a directory.
 type RestoreTrashPlan struct {
 	RestoreTrashOptions
-	Entries   []views.TrashEntry
-	Directory string // that was selected, and that To replaces; empty: one entry was selected
+	Entries    []views.TrashEntry
+	Directory  string // that was selected, and that To replaces; empty: one entry was selected
+	LowOnSpace bool   // it undoes a rollback, and the trash needs the space of the present state
+}
+
+// Warning says that the trash may not keep the volume's present state; empty: no such risk.
+func (p *RestoreTrashPlan) Warning() string {
+	if !p.LowOnSpace {
+		return ""
+	}
+	return tightTrashWarning("the present state of " + p.Entries[0].Name)
 }
 
 // InPlace reports whether the plan undoes the rollback of an existing volume.
@@ -41,7 +51,7 @@ func (p *RestoreTrashPlan) Question() string {
 	if !p.InPlace() {
 		return ""
 	}
-	return fmt.Sprintf("Undo the rollback of %s? Its present state goes to the trash.", p.Entries[0].Name)
+	return fmt.Sprintf("Undo the rollback of %s? %s", p.Entries[0].Name, cmp.Or(p.Warning(), "Its present state goes to the trash."))
 }
 
 // destination returns the name that an entry gets.
@@ -66,7 +76,8 @@ func (c *Client) PlanRestoreTrash(ctx context.Context, name string, o RestoreTra
 	if err != nil {
 		return nil, err
 	}
-	p := &RestoreTrashPlan{o, entries, directory}
+	p := &RestoreTrashPlan{RestoreTrashOptions: o, Entries: entries, Directory: directory}
+	p.LowOnSpace = p.InPlace() && trashIsTight(ctx, c, entries[0].Name)
 	if directory == "" {
 		return p, nil
 	}

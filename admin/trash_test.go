@@ -157,3 +157,21 @@ func TestARestoredLUNIsALUNAgainOrIsHiddenFromNBD(t *testing.T) {
 		t.Errorf("%+v", got)
 	}
 }
+
+func TestNoPlanReliesOnATrashThatLacksSpace(t *testing.T) {
+	v := views.Volume{Name: "db", Size: 512}
+	v.Trash, v.TrashSeconds = "24h", 24*3600
+	entries := []views.TrashEntry{{Name: "db", InPlace: true}}
+	for _, low := range []bool{false, true} {
+		for _, question := range []string{
+			(&admin.RemoveVolumePlan{Volume: v, LowOnSpace: low}).Question(),
+			(&admin.RollbackPlan{Snapshot: views.Snapshot{Volume: "db", Size: 512}, Volume: v, LowOnSpace: low}).Question(),
+			(&admin.RestoreTrashPlan{Entries: entries, LowOnSpace: low}).Question(),
+		} {
+			promises := strings.Contains(question, "stays") || strings.Contains(question, "goes to the trash")
+			if promises == low || strings.Contains(question, "may purge") != low {
+				t.Errorf("low on space: %v; %s", low, question)
+			}
+		}
+	}
+}

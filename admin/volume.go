@@ -166,6 +166,15 @@ type RemoveVolumePlan struct {
 	// deleted by their UUIDs.
 	KeepSnapshots bool
 	Claims        []views.Claim // that the removal invalidates
+	LowOnSpace    bool          // the trash is on, but needs the volume's space
+}
+
+// Warning says that the trash may not keep the volume although it is on; empty: no such risk.
+func (p *RemoveVolumePlan) Warning() string {
+	if !p.LowOnSpace {
+		return ""
+	}
+	return tightTrashWarning(p.Volume.Name)
 }
 
 // Question returns what to ask before the removal; empty: nothing would be lost.
@@ -174,19 +183,20 @@ func (p *RemoveVolumePlan) Question() string {
 		return ""
 	}
 	if p.ToTrash() {
-		return "Move volume " + p.Summary() + " to the trash, where it stays for up to " + p.Volume.Trash + "?" + claimsSentence(p.Claims)
+		return "Move volume " + p.Summary() + " to the trash, where it stays for up to " + p.Volume.Trash + " unless its space is needed?" + claimsSentence(p.Claims)
 	}
+	effect := " and all its data? "
 	if p.KeepSnapshots {
-		return "Delete volume " + p.Summary() + " and keep only its snapshots?" + claimsSentence(p.Claims)
+		effect = " and keep only its snapshots? "
 	}
-	return "Delete volume " + p.Summary() + " and all its data?" + claimsSentence(p.Claims)
+	return strings.TrimSpace("Delete volume "+p.Summary()+effect+p.Warning()) + claimsSentence(p.Claims)
 }
 
-// ToTrash reports whether the volume goes to the trash. Symbolic links and incomplete imports do
-// not.
+// ToTrash reports whether the trash will keep the volume. It keeps no symbolic links and incomplete
+// imports.
 func (p *RemoveVolumePlan) ToTrash() bool {
 	v := p.Volume
-	return v.TrashSeconds > 0 && !v.Directory && v.Link == "" && v.Size > 0 && v.Status != "importing"
+	return v.TrashSeconds > 0 && !v.Directory && v.Link == "" && v.Size > 0 && v.Status != "importing" && !p.LowOnSpace
 }
 
 // Summary names the volume and what it holds: "db (10GiB, 64MiB allocated, 2 snapshots)".
@@ -225,7 +235,7 @@ func (c *Client) PlanRemoveVolume(ctx context.Context, name string) (*RemoveVolu
 	if err != nil {
 		return nil, err
 	}
-	p.Claims = views.NewClaims(claims)
+	p.Claims, p.LowOnSpace = views.NewClaims(claims), p.ToTrash() && trashIsTight(ctx, c, path)
 	for _, a := range file.GetSharing().GetAttachments() {
 		if a.GetState() == metapb.Attachment_ATTACHED {
 			p.Attached = append(p.Attached, cmp.Or(a.GetHost().GetShown(), a.GetHost().GetName()))

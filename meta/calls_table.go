@@ -237,8 +237,9 @@ var callTable = byMethod(map[string]map[string]callRow{
 		"SaveReservations": {mayUse, "save_reservations", byTargets(targets.ReplayReservations), noEvent, unchecked},
 	},
 	metapb.Trash_ServiceDesc.ServiceName: {
-		"ListTrash":    reads(mayLook),
-		"RestoreTrash": {mayChange, "restore_trash", byLeader(leader.ReplayFile), logs(restoreTrashEvent), leader.TenantRestore},
-		"PurgeTrash":   {mayChange, idempotent, noReplay, logs(purgeTrashEvent), unchecked},
+		"ListTrash":     reads(mayLook),
+		"ForecastTrash": reads(mayLook),
+		"RestoreTrash":  {mayChange, "restore_trash", byLeader(leader.ReplayFile), logs(restoreTrashEvent), leader.TenantRestore},
+		"PurgeTrash":    {mayChange, idempotent, noReplay, logs(purgeTrashEvent), unchecked},
 	},
 })

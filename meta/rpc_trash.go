@@ -27,6 +27,18 @@ func (s trashService) ListTrash(_ context.Context, in *metapb.ListTrashRequest) 
 	return out, leader.Status(err)
 }
 
+func (s trashService) ForecastTrash(_ context.Context, in *metapb.ForecastTrashRequest) (*metapb.ForecastTrashReply, error) {
+	out := &metapb.ForecastTrashReply{}
+	err := s.leading.View(func(v *fsm.View) error {
+		f, err := v.Lookup(in.Path)
+		if err == nil {
+			out.LowOnSpace = s.leading.trash.NeedsSpaceOf(v, f.ID)
+		}
+		return err
+	})
+	return out, leader.Status(err)
+}
+
 func (s trashService) RestoreTrash(ctx context.Context, in *metapb.RestoreTrashRequest) (*metapb.FileInfo, error) {
 	f, err := s.leading.RestoreTrash(ctx, in)
 	if f.GetTarget() != "" {

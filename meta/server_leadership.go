@@ -27,6 +27,7 @@ type leading struct {
 	ha      *ha.Service
 	backups *backups.Service
 	hosts   *hosts.Service
+	trash   *trash.Collector
 	end     context.CancelFunc
 }
 
@@ -73,8 +74,9 @@ func (s leadership) Begin(ctx context.Context, elected *consensus.Term) error {
 	delivery := events.NewDelivery(l, s.config.Receivers)
 	l.Watch(delivery.Conditions)
 	go delivery.Run(alive)
-	go trash.NewCollector(l, termClock{t}, s.log).Run(alive)
-	s.leader.Store(&leading{l, t.members, served, deciding, scheduled, machines, end})
+	collector := trash.NewCollector(l, termClock{t}, s.log)
+	go collector.Run(alive)
+	s.leader.Store(&leading{l, t.members, served, deciding, scheduled, machines, collector, end})
 	l.Report(events.Event{Code: "leader-changed", Objects: []string{strconv.FormatUint(s.identity.Node, 10)},
 		What: "{is|are} now the leader, at " + s.ClientAddr()})
 	s.log.Info("leads", "term", t.Number(), "clients", s.ClientAddr())

@@ -26,7 +26,7 @@ type Attributes struct {
 	BurstIOPS      *uint64 `json:"burst_iops,omitempty"`
 	BurstBandwidth *uint64 `json:"burst_bandwidth,omitempty"`
 	BurstSeconds   *uint32 `json:"burst_seconds,omitempty"`
-	Trash          *string `json:"trash,omitempty" doc:"How long deleted volumes are kept, such as 24h or 7d, or off."`
+	Trash          *string `json:"trash,omitempty" doc:"How long deleted volumes are kept unless their space is needed, such as 24h or 7d, or off."`
 	WriteCache     *bool   `json:"write_cache,omitempty" doc:"Writes are acknowledged before they are durable. If absent, only iSCSI writes are durable."`
 }
 

@@ -37,7 +37,7 @@ type TrashPath struct {
 type RestoreTrashRequest struct {
 	Name    string `json:"name,omitempty" doc:"The default is the name that it had. The directory of another name must exist."`
 	NewUUID bool   `json:"new_uuid,omitempty" doc:"Give the volume another UUID if a newer volume has its own."`
-	InPlace bool   `json:"in_place,omitempty" doc:"Undo the rollback. The present state of the volume goes to the trash."`
+	InPlace bool   `json:"in_place,omitempty" doc:"Undo the rollback. The present state of the volume goes to the trash, until its space is needed."`
 }
 
 // ownsEntry goes by the directory that still exists. The name can lead through a deleted one, whose

@@ -13,9 +13,9 @@ const day = 24 * time.Hour
 
 // Trash is the attribute that keeps deleted volumes, and the states that rollbacks replace.
 var Trash = Attribute{
-	Name: "trash", Usage: "keep the volume for this `TIME` after it is deleted, such as 24h or 7d, or off",
+	Name: "trash", Usage: "keep the volume for up to this `TIME` after it is deleted, such as 24h or 7d, or off",
 	Syntax: "TIME|off", Help: "how long deleted volumes can be restored, such as 24h or 7d (default off)",
-	Label: "Trash", Hint: "How long deleted volumes can be restored, such as 24h or 7d, or off.", Example: "24h",
+	Label: "Trash", Hint: "How long deleted volumes can be restored unless their space is needed, such as 24h or 7d, or off.", Example: "24h",
 	parse: parseTrash,
 	view: func(a *metapb.Attributes, v *View) {
 		switch seconds := a.GetTrash(); seconds {

@@ -12,8 +12,8 @@ import (
 )
 
 // RollbackHelp is the help text of the commands that roll a volume or LUN back.
-const RollbackHelp = `All changes since the latest snapshot are lost unless the trash is on, so create a snapshot first if
-you might need them.
+const RollbackHelp = `All changes since the latest snapshot are lost unless the trash is on and has space for them, so
+create a snapshot first if you might need them.
 Existing snapshots, including later ones, are kept and remain available for rollback. A rollback is
 instantaneous and copies no data. The volume must not be in use.`
 

@@ -489,6 +489,94 @@ func (*PurgeTrashReply) Descriptor() ([]byte, []int) {
 	return file_meta_metapb_trash_proto_rawDescGZIP(), []int{5}
 }
 
+type ForecastTrashRequest struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Path          string                 `protobuf:"bytes,1,opt,name=path,proto3" json:"path,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ForecastTrashRequest) Reset() {
+	*x = ForecastTrashRequest{}
+	mi := &file_meta_metapb_trash_proto_msgTypes[6]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ForecastTrashRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ForecastTrashRequest) ProtoMessage() {}
+
+func (x *ForecastTrashRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_meta_metapb_trash_proto_msgTypes[6]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ForecastTrashRequest.ProtoReflect.Descriptor instead.
+func (*ForecastTrashRequest) Descriptor() ([]byte, []int) {
+	return file_meta_metapb_trash_proto_rawDescGZIP(), []int{6}
+}
+
+func (x *ForecastTrashRequest) GetPath() string {
+	if x != nil {
+		return x.Path
+	}
+	return ""
+}
+
+type ForecastTrashReply struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	LowOnSpace    bool                   `protobuf:"varint,1,opt,name=low_on_space,json=lowOnSpace,proto3" json:"low_on_space,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ForecastTrashReply) Reset() {
+	*x = ForecastTrashReply{}
+	mi := &file_meta_metapb_trash_proto_msgTypes[7]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ForecastTrashReply) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ForecastTrashReply) ProtoMessage() {}
+
+func (x *ForecastTrashReply) ProtoReflect() protoreflect.Message {
+	mi := &file_meta_metapb_trash_proto_msgTypes[7]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ForecastTrashReply.ProtoReflect.Descriptor instead.
+func (*ForecastTrashReply) Descriptor() ([]byte, []int) {
+	return file_meta_metapb_trash_proto_rawDescGZIP(), []int{7}
+}
+
+func (x *ForecastTrashReply) GetLowOnSpace() bool {
+	if x != nil {
+		return x.LowOnSpace
+	}
+	return false
+}
+
 var File_meta_metapb_trash_proto protoreflect.FileDescriptor
 
 const file_meta_metapb_trash_proto_rawDesc = "" +
@@ -530,12 +618,18 @@ const file_meta_metapb_trash_proto_rawDesc = "" +
 	"\bin_place\x18\x05 \x01(\bR\ainPlace\"%\n" +
 	"\x11PurgeTrashRequest\x12\x10\n" +
 	"\x03ids\x18\x01 \x03(\x04R\x03ids\"\x11\n" +
-	"\x0fPurgeTrashReply2\x83\x02\n" +
+	"\x0fPurgeTrashReply\"*\n" +
+	"\x14ForecastTrashRequest\x12\x12\n" +
+	"\x04path\x18\x01 \x01(\tR\x04path\"6\n" +
+	"\x12ForecastTrashReply\x12 \n" +
+	"\flow_on_space\x18\x01 \x01(\bR\n" +
+	"lowOnSpace2\xe2\x02\n" +
 	"\x05Trash\x12Q\n" +
 	"\tListTrash\x12\".pstorage.meta.v1.ListTrashRequest\x1a .pstorage.meta.v1.ListTrashReply\x12Q\n" +
 	"\fRestoreTrash\x12%.pstorage.meta.v1.RestoreTrashRequest\x1a\x1a.pstorage.meta.v1.FileInfo\x12T\n" +
 	"\n" +
-	"PurgeTrash\x12#.pstorage.meta.v1.PurgeTrashRequest\x1a!.pstorage.meta.v1.PurgeTrashReplyB\x16Z\x14pstorage/meta/metapbb\x06proto3"
+	"PurgeTrash\x12#.pstorage.meta.v1.PurgeTrashRequest\x1a!.pstorage.meta.v1.PurgeTrashReply\x12]\n" +
+	"\rForecastTrash\x12&.pstorage.meta.v1.ForecastTrashRequest\x1a$.pstorage.meta.v1.ForecastTrashReplyB\x16Z\x14pstorage/meta/metapbb\x06proto3"
 
 var (
 	file_meta_metapb_trash_proto_rawDescOnce sync.Once
@@ -550,16 +644,18 @@ func file_meta_metapb_trash_proto_rawDescGZIP() []byte {
 }
 
 var file_meta_metapb_trash_proto_enumTypes = make([]protoimpl.EnumInfo, 1)
-var file_meta_metapb_trash_proto_msgTypes = make([]protoimpl.MessageInfo, 6)
+var file_meta_metapb_trash_proto_msgTypes = make([]protoimpl.MessageInfo, 8)
 var file_meta_metapb_trash_proto_goTypes = []any{
-	(TrashEntry_Reason)(0),      // 0: pstorage.meta.v1.TrashEntry.Reason
-	(*TrashEntry)(nil),          // 1: pstorage.meta.v1.TrashEntry
-	(*ListTrashRequest)(nil),    // 2: pstorage.meta.v1.ListTrashRequest
-	(*ListTrashReply)(nil),      // 3: pstorage.meta.v1.ListTrashReply
-	(*RestoreTrashRequest)(nil), // 4: pstorage.meta.v1.RestoreTrashRequest
-	(*PurgeTrashRequest)(nil),   // 5: pstorage.meta.v1.PurgeTrashRequest
-	(*PurgeTrashReply)(nil),     // 6: pstorage.meta.v1.PurgeTrashReply
-	(*FileInfo)(nil),            // 7: pstorage.meta.v1.FileInfo
+	(TrashEntry_Reason)(0),       // 0: pstorage.meta.v1.TrashEntry.Reason
+	(*TrashEntry)(nil),           // 1: pstorage.meta.v1.TrashEntry
+	(*ListTrashRequest)(nil),     // 2: pstorage.meta.v1.ListTrashRequest
+	(*ListTrashReply)(nil),       // 3: pstorage.meta.v1.ListTrashReply
+	(*RestoreTrashRequest)(nil),  // 4: pstorage.meta.v1.RestoreTrashRequest
+	(*PurgeTrashRequest)(nil),    // 5: pstorage.meta.v1.PurgeTrashRequest
+	(*PurgeTrashReply)(nil),      // 6: pstorage.meta.v1.PurgeTrashReply
+	(*ForecastTrashRequest)(nil), // 7: pstorage.meta.v1.ForecastTrashRequest
+	(*ForecastTrashReply)(nil),   // 8: pstorage.meta.v1.ForecastTrashReply
+	(*FileInfo)(nil),             // 9: pstorage.meta.v1.FileInfo
 }
 var file_meta_metapb_trash_proto_depIdxs = []int32{
 	0, // 0: pstorage.meta.v1.TrashEntry.reason:type_name -> pstorage.meta.v1.TrashEntry.Reason
@@ -567,11 +663,13 @@ var file_meta_metapb_trash_proto_depIdxs = []int32{
 	2, // 2: pstorage.meta.v1.Trash.ListTrash:input_type -> pstorage.meta.v1.ListTrashRequest
 	4, // 3: pstorage.meta.v1.Trash.RestoreTrash:input_type -> pstorage.meta.v1.RestoreTrashRequest
 	5, // 4: pstorage.meta.v1.Trash.PurgeTrash:input_type -> pstorage.meta.v1.PurgeTrashRequest
-	3, // 5: pstorage.meta.v1.Trash.ListTrash:output_type -> pstorage.meta.v1.ListTrashReply
-	7, // 6: pstorage.meta.v1.Trash.RestoreTrash:output_type -> pstorage.meta.v1.FileInfo
-	6, // 7: pstorage.meta.v1.Trash.PurgeTrash:output_type -> pstorage.meta.v1.PurgeTrashReply
-	5, // [5:8] is the sub-list for method output_type
-	2, // [2:5] is the sub-list for method input_type
+	7, // 5: pstorage.meta.v1.Trash.ForecastTrash:input_type -> pstorage.meta.v1.ForecastTrashRequest
+	3, // 6: pstorage.meta.v1.Trash.ListTrash:output_type -> pstorage.meta.v1.ListTrashReply
+	9, // 7: pstorage.meta.v1.Trash.RestoreTrash:output_type -> pstorage.meta.v1.FileInfo
+	6, // 8: pstorage.meta.v1.Trash.PurgeTrash:output_type -> pstorage.meta.v1.PurgeTrashReply
+	8, // 9: pstorage.meta.v1.Trash.ForecastTrash:output_type -> pstorage.meta.v1.ForecastTrashReply
+	6, // [6:10] is the sub-list for method output_type
+	2, // [2:6] is the sub-list for method input_type
 	2, // [2:2] is the sub-list for extension type_name
 	2, // [2:2] is the sub-list for extension extendee
 	0, // [0:2] is the sub-list for field type_name
@@ -589,7 +687,7 @@ func file_meta_metapb_trash_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_meta_metapb_trash_proto_rawDesc), len(file_meta_metapb_trash_proto_rawDesc)),
 			NumEnums:      1,
-			NumMessages:   6,
+			NumMessages:   8,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

@@ -21,9 +21,10 @@ import (
 const _ = grpc.SupportPackageIsVersion9
 
 const (
-	Trash_ListTrash_FullMethodName    = "/pstorage.meta.v1.Trash/ListTrash"
-	Trash_RestoreTrash_FullMethodName = "/pstorage.meta.v1.Trash/RestoreTrash"
-	Trash_PurgeTrash_FullMethodName   = "/pstorage.meta.v1.Trash/PurgeTrash"
+	Trash_ListTrash_FullMethodName     = "/pstorage.meta.v1.Trash/ListTrash"
+	Trash_RestoreTrash_FullMethodName  = "/pstorage.meta.v1.Trash/RestoreTrash"
+	Trash_PurgeTrash_FullMethodName    = "/pstorage.meta.v1.Trash/PurgeTrash"
+	Trash_ForecastTrash_FullMethodName = "/pstorage.meta.v1.Trash/ForecastTrash"
 )
 
 // TrashClient is the client API for Trash service.
@@ -37,6 +38,8 @@ type TrashClient interface {
 	RestoreTrash(ctx context.Context, in *RestoreTrashRequest, opts ...grpc.CallOption) (*FileInfo, error)
 	// PurgeTrash ignores entries that do not exist, so it can be repeated.
 	PurgeTrash(ctx context.Context, in *PurgeTrashRequest, opts ...grpc.CallOption) (*PurgeTrashReply, error)
+	// ForecastTrash tells whether the trash has the space to keep the data of a volume.
+	ForecastTrash(ctx context.Context, in *ForecastTrashRequest, opts ...grpc.CallOption) (*ForecastTrashReply, error)
 }
 
 type trashClient struct {
@@ -77,6 +80,16 @@ func (c *trashClient) PurgeTrash(ctx context.Context, in *PurgeTrashRequest, opt
 	return out, nil
 }
 
+func (c *trashClient) ForecastTrash(ctx context.Context, in *ForecastTrashRequest, opts ...grpc.CallOption) (*ForecastTrashReply, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(ForecastTrashReply)
+	err := c.cc.Invoke(ctx, Trash_ForecastTrash_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
 // TrashServer is the server API for Trash service.
 // All implementations must embed UnimplementedTrashServer
 // for forward compatibility.
@@ -88,6 +101,8 @@ type TrashServer interface {
 	RestoreTrash(context.Context, *RestoreTrashRequest) (*FileInfo, error)
 	// PurgeTrash ignores entries that do not exist, so it can be repeated.
 	PurgeTrash(context.Context, *PurgeTrashRequest) (*PurgeTrashReply, error)
+	// ForecastTrash tells whether the trash has the space to keep the data of a volume.
+	ForecastTrash(context.Context, *ForecastTrashRequest) (*ForecastTrashReply, error)
 	mustEmbedUnimplementedTrashServer()
 }
 
@@ -106,6 +121,9 @@ func (UnimplementedTrashServer) RestoreTrash(context.Context, *RestoreTrashReque
 }
 func (UnimplementedTrashServer) PurgeTrash(context.Context, *PurgeTrashRequest) (*PurgeTrashReply, error) {
 	return nil, status.Error(codes.Unimplemented, "method PurgeTrash not implemented")
+}
+func (UnimplementedTrashServer) ForecastTrash(context.Context, *ForecastTrashRequest) (*ForecastTrashReply, error) {
+	return nil, status.Error(codes.Unimplemented, "method ForecastTrash not implemented")
 }
 func (UnimplementedTrashServer) mustEmbedUnimplementedTrashServer() {}
 func (UnimplementedTrashServer) testEmbeddedByValue()               {}
@@ -182,6 +200,24 @@ func _Trash_PurgeTrash_Handler(srv interface{}, ctx context.Context, dec func(in
 	return interceptor(ctx, in, info, handler)
 }
 
+func _Trash_ForecastTrash_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(ForecastTrashRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(TrashServer).ForecastTrash(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Trash_ForecastTrash_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(TrashServer).ForecastTrash(ctx, req.(*ForecastTrashRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
 // Trash_ServiceDesc is the grpc.ServiceDesc for Trash service.
 // It's only intended for direct use with grpc.RegisterService,
 // and not to be introspected or modified (even as a copy)
@@ -200,6 +236,10 @@ var Trash_ServiceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "PurgeTrash",
 			Handler:    _Trash_PurgeTrash_Handler,
+		},
+		{
+			MethodName: "ForecastTrash",
+			Handler:    _Trash_ForecastTrash_Handler,
 		},
 	},
 	Streams:  []grpc.StreamDesc{},

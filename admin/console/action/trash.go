@@ -9,7 +9,7 @@ import (
 
 const (
 	trashPage         = "/trash"
-	finalWithoutTrash = "This cannot be undone unless the trash attribute is set."
+	finalWithoutTrash = "This cannot be undone unless the trash attribute is set and the cluster does not need the space."
 )
 
 var trashEntry = Field{Name: "entry", Kind: Given}

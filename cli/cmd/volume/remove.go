@@ -28,7 +28,8 @@ func RemoveCommand(env *cmdutil.Env) *cobra.Command {
 		Use: "rm NAME...", Aliases: []string{"delete", "remove"}, Short: "Delete volumes or empty directories",
 		Long: `Delete volumes with all their data and snapshots, or delete empty directories. The command asks for
 confirmation once before it deletes any volume. Without a terminal, it requires --yes or --force.
-A volume with the trash attribute can be restored for that long; see "pstorage help trash".
+A volume with the trash attribute can be restored for that long, unless the cluster needs its space
+earlier; see "pstorage help trash".
 
 A volume that is in use or has protected snapshots can be deleted only with --force. An
 attachment causes only a warning. Deleting a directory revokes the API tokens confined to it.
@@ -82,6 +83,9 @@ func (o *removeOptions) run(ctx context.Context, env *cmdutil.Env, names []strin
 	}
 	for _, r := range all {
 		if r.plan != nil {
+			if warning := r.plan.Warning(); warning != "" && (o.yes || o.force) {
+				fmt.Fprintln(env.Err, "warning:", views.Printable(warning))
+			}
 			done := "deleted %s"
 			if r.plan.ToTrash() {
 				done = "moved %s to the trash"

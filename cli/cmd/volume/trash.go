@@ -3,6 +3,7 @@ package volume
 import (
 	"cmp"
 	"context"
+	"fmt"
 
 	"github.com/spf13/cobra"
 
@@ -20,7 +21,7 @@ func TrashCommand(env *cmdutil.Env) *cobra.Command {
 		Long: `With the attribute trash=TIME, a deleted volume keeps its data, snapshots and UUID for that long, and
 a rollback keeps the state that it replaces. The attribute is inherited, and is off unless set.
 
-The trash is not a backup. When the cluster is low on space, the oldest entries are purged early.`,
+The trash is not a backup. When the cluster needs their space, the oldest entries are purged early.`,
 		Example: "  pstorage -c pcs1 set-attr / trash=24h\n  pstorage -c pcs1 trash list\n  pstorage -c pcs1 trash restore db",
 	}
 	cmd.AddCommand(trashListCommand(env), trashRestoreCommand(env), trashPurgeCommand(env))
@@ -78,6 +79,9 @@ func (o *trashRestoreOptions) run(ctx context.Context, env *cmdutil.Env, args []
 	}
 	if err != nil {
 		return err
+	}
+	if o.yes && plan.Warning() != "" {
+		fmt.Fprintln(env.Err, "warning:", views.Printable(plan.Warning()))
 	}
 	restored, err := env.Admin().RestoreTrash(ctx, plan)
 	for _, r := range restored {

@@ -5,6 +5,9 @@
 // Invariant: the collector purges an entry only if its retention time has really passed, if the
 // space is needed, or if the trash has too many small files.
 //
+// Space is needed if a server or the license is full, will be within seconds at the present rate of
+// writes, or keeps background work paused. A cluster that is merely well filled keeps its trash.
+//
 // Entries expire by the request clock, which never runs faster than real time, whatever the
 // servers' dates are. It stands still while the cluster is down.
 //
@@ -12,7 +15,7 @@
 // space (see evictionOrder), until the most that they can hold covers the shortage. The next round
 // begins when that space has been freed and reported, so no round makes up for another's delay.
 //
-// One goroutine runs the collector; there are no locks.
+// One goroutine runs the collector. Others only read its latest measurement of growth.
 package trash
 
 import (
@@ -62,6 +65,7 @@ type Collector struct {
 	clock   Clock
 	log     *slog.Logger
 	round   round
+	meter   meter
 	scanned time.Duration // when all entries were last checked
 }
 
@@ -79,6 +83,9 @@ func (c *Collector) collect(ctx context.Context) {
 	var expired, surplus, evicted []uint64
 	now, stored := c.clock.Now(), c.clock.Now()
 	err := c.leader.View(func(v *fsm.View) error {
+		if c.meter.isDue(now) { // even for an empty trash, whose first entry is judged by it
+			c.meter.sample(v, c.leader.Fleet(v), now)
+		}
 		if entries, _ := v.TrashTotals(); entries == 0 || c.leader.Verifying() || fsm.ReviewOf(v).Pending() {
 			return nil
 		}
@@ -90,7 +97,7 @@ func (c *Collector) collect(ctx context.Context) {
 		if len(expired) > 0 { // their space may suffice
 			c.round.busy = now
 		}
-		evicted = c.round.next(v, c.leader.Fleet(v), now)
+		evicted = c.round.next(v, c.shortage(v), now)
 		return nil
 	})
 	if err != nil {
@@ -102,6 +109,17 @@ func (c *Collector) collect(ctx context.Context) {
 	if now-stored >= clockInterval {
 		c.clock.Store(ctx)
 	}
+}
+
+func (c *Collector) shortage(v *fsm.View) shortage {
+	return shortageOf(v, c.leader.Fleet(v), c.meter.recent())
+}
+
+// NeedsSpaceOf reports whether entries are now purged for space that a volume uses. In the trash,
+// it would be purged unless older entries suffice. It may be called from any goroutine.
+func (c *Collector) NeedsSpaceOf(v *fsm.View, file uint64) bool {
+	s := c.shortage(v)
+	return !s.covered() && slices.ContainsFunc(v.FilesFreedWith(file), func(f uint64) bool { return s.deduct(v, f) })
 }
 
 // due returns the entries that have expired, and the small files beyond the limits.

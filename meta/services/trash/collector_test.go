@@ -76,8 +76,8 @@ func (s *site) Store(context.Context) {
 	s.do(&fsmpb.Command{Request: &fsmpb.Request{Key: fmt.Appendf(nil, "%16d", s.index), Time: int64(s.now)}, Command: &fsmpb.Command_Reply{Reply: &fsmpb.Reply{}}})
 }
 
-// discard puts a volume with so many chunks on a server in the trash for an hour, at a date.
-func (s *site) discard(name string, server, chunks int, date int64) {
+// create creates a volume with so many chunks on a server.
+func (s *site) create(name string, server, chunks int) {
 	client := make([]byte, fsm.ClientIDSize)
 	f := s.do(&fsmpb.Command{Command: &fsmpb.Command_Create{Create: &fsmpb.CreateNode{Path: "/" + name, Size: uint64(chunks) * chunkSize,
 		Attributes: &fsmpb.Attributes{Norm: 1, Min: 1, ChunkSize: chunkSize, Trash: 3600}}}}).(*fsm.File)
@@ -87,14 +87,28 @@ func (s *site) discard(name string, server, chunks int, date int64) {
 		allocate.Chunks = append(allocate.Chunks, &fsmpb.NewChunk{Index: uint32(i), Servers: []uint32{s.servers[server]}})
 	}
 	s.do(&fsmpb.Command{Command: &fsmpb.Command_Allocate{Allocate: allocate}})
+}
+
+// discard creates a volume, and puts it in the trash for an hour, at a date.
+func (s *site) discard(name string, server, chunks int, date int64) {
+	s.create(name, server, chunks)
 	s.do(&fsmpb.Command{Moment: &fsmpb.Moment{Unix: date, Clock: int64(s.now)},
-		Command: &fsmpb.Command_Remove{Remove: &fsmpb.RemoveNode{Path: f.Path, Force: true}}})
+		Command: &fsmpb.Command_Remove{Remove: &fsmpb.RemoveNode{Path: "/" + name, Force: true}}})
 }
 
 // leave sets the free space of the first server, in chunks.
 func (s *site) leave(chunks uint64) {
 	server := s.fleet[s.servers[0]]
 	server.Free, server.Used = chunks*chunkSize, capacity-chunks*chunkSize
+}
+
+// write has clients fill the first server at so many chunks per second, until some are left.
+func (s *site) write(rate, left uint64) {
+	for free := s.fleet[s.servers[0]].Free / chunkSize; free > left; {
+		s.pass(time.Second)
+		free -= min(rate, free-left)
+		s.leave(free)
+	}
 }
 
 // sweep removes the garbage of the first server.
@@ -140,10 +154,11 @@ func TestOnlyTheOldestEntriesOfAFullServerArePurgedAndOnlyAsNeeded(t *testing.T)
 	for _, name := range []string{"a", "b", "c", "d"} {
 		s.discard(name, 0, 3, 1)
 	}
-	s.leave(10)
-	s.pass(time.Minute)
+	s.leave(40)
+	s.write(10, 10)
+	s.pass(time.Second)
 	s.leave(6)
-	s.pass(time.Minute, "a trash-evicted", "b trash-evicted") // their space is still being freed
+	s.pass(2*reportTime, "a trash-evicted", "b trash-evicted") // their space is still being freed
 	s.sweep()
 	s.pass(interval) // and has not been reported yet
 	s.leave(9)       // they held less than their chunks can
@@ -151,6 +166,41 @@ func TestOnlyTheOldestEntriesOfAFullServerArePurgedAndOnlyAsNeeded(t *testing.T)
 	s.sweep()
 	s.leave(12)
 	s.pass(time.Minute)
+}
+
+func (s *site) wantForecast(path string, want bool) {
+	s.t.Helper()
+	_ = s.View(func(v *fsm.View) error {
+		if f, err := v.Lookup(path); err != nil || s.collector.NeedsSpaceOf(v, f.ID) != want {
+			s.t.Errorf("the space of %s is needed: want %v (%v)", path, want, err)
+		}
+		return nil
+	})
+}
+
+func TestAWellFilledClusterKeepsItsTrashUntilWritesNeedTheSpace(t *testing.T) {
+	s := newSite(t)
+	s.leave(8)
+	s.discard("a", 0, 10, 1)
+	s.create("here", 0, 1)
+	s.create("elsewhere", 1, 1)
+	for free := uint64(8); free > 1; free-- { // a slow writer
+		s.leave(free)
+		s.pass(time.Minute)
+		s.wantForecast("/here", false)
+	}
+	s.leave(1)
+	s.pass(2*sampleInterval, "a trash-evicted")
+	s.wantForecast("/here", true)
+	s.wantForecast("/elsewhere", false)
+}
+
+func TestTheTrashGivesWayBeforeTheReserveForOverwritesIsReached(t *testing.T) {
+	s := newSite(t)
+	s.discard("a", 0, 10, 1)
+	s.leave(15)
+	s.fleet[s.servers[0]].Reserved = 15 * chunkSize
+	s.pass(time.Minute, "a trash-evicted")
 }
 
 func TestAFullServerDoesNotWaitLongForSpaceThatIsNotFreed(t *testing.T) {
@@ -184,8 +234,8 @@ func TestATenantDisplacesItsOwnEntriesFirst(t *testing.T) {
 		for i := range 4 {
 			s.discard(fmt.Sprint("ci/jobs/", i), 0, 2, 1)
 		}
-		s.leave(9)
-		s.pass(time.Minute, c.want+" trash-evicted")
+		s.leave(0)
+		s.pass(maxWaitWhenFull, c.want+" trash-evicted")
 	}
 }
 

@@ -11,13 +11,15 @@ import (
 )
 
 const (
-	// headroomShare: the trash leaves a tenth of each server's capacity free. Writers use that up
-	// while the space is being freed.
+	// minFree is the space below which a server counts as full.
+	minFree = 16 << 20
+	// largestChunk is what one allocation or one step of background work can take.
+	largestChunk = 256 << 20
+	// However fast clients write, the trash leaves at most a tenth of the capacity free. minHeadroom
+	// is for very small servers, and maxHeadroom lasts the fastest disk for several rounds.
 	headroomShare = 10
-	// minHeadroom is for very small servers, which count as full with 16 MiB left. maxHeadroom lasts
-	// the fastest disk for several rounds; more would only cost entries on a well-filled cluster.
-	minHeadroom = 32 << 20
-	maxHeadroom = 32 << 30
+	minHeadroom   = 32 << 20
+	maxHeadroom   = 32 << 30
 	// reportTime is how long freed space takes to appear in a heartbeat.
 	reportTime = 2 * time.Second
 	// A round waits for maxWait at most, since a merge can wait for an offline server. Once a server
@@ -33,23 +35,26 @@ type shortage struct {
 	full    bool   // writers may be waiting already
 }
 
-func headroomOf(capacity uint64) uint64 {
-	return min(max(capacity/headroomShare, minHeadroom), maxHeadroom)
+// headroomOf limits the space that the trash leaves free.
+func headroomOf(capacity, wanted uint64) uint64 {
+	return min(wanted, max(capacity/headroomShare, minHeadroom), maxHeadroom)
 }
 
-func shortageOf(v *fsm.View, fleet balance.Fleet) shortage {
+// shortageOf expects as much growth again as there was lately.
+func shortageOf(v *fsm.View, fleet balance.Fleet, growth usage) shortage {
 	s := shortage{servers: map[uint32]uint64{}}
 	for id, server := range fleet {
-		headroom := headroomOf(server.Free + server.Used)
+		wanted, setAside := minFree+growth.servers[id], server.Reserved
 		if server.Wanted { // deleted volumes must not keep background work paused
-			headroom += server.Reserved + server.Headroom
+			wanted, setAside = wanted+largestChunk+server.Pending, setAside+server.Headroom
 		}
+		headroom := setAside + headroomOf(server.Free+server.Used, wanted)
 		if server.Active && !server.Leaving && server.Free < headroom {
-			s.servers[id], s.full = headroom-server.Free, s.full || server.Free == 0
+			s.servers[id], s.full = headroom-server.Free, s.full || server.Room(balance.Client) == 0
 		}
 	}
 	if l := v.License(); l != nil && l.Capacity > 0 {
-		allowed := l.Capacity*license.GB - headroomOf(l.Capacity*license.GB)
+		allowed := l.Capacity*license.GB - headroomOf(l.Capacity*license.GB, largestChunk+growth.license)
 		s.license = v.ChunkBytes() - min(v.ChunkBytes(), allowed)
 	}
 	return s
@@ -83,8 +88,7 @@ type round struct {
 
 // next returns the entries to purge for space, and begins a round with them. It returns none while
 // space is being freed, for whatever reason.
-func (r *round) next(v *fsm.View, fleet balance.Fleet, now time.Duration) (ids []uint64) {
-	s := shortageOf(v, fleet)
+func (r *round) next(v *fsm.View, s shortage, now time.Duration) (ids []uint64) {
 	if s.covered() {
 		r.began = now // a later shortage gets the full wait
 		return nil
