@@ -22,8 +22,10 @@ type CreateBackupOptions struct {
 	Progress func(BackupProgress) // must not block; may be nil
 	Done     func(BackupResult)   // called after each volume; may be nil
 
-	filesOnly bool // a directory selects only its files, and the volumes beside them
-	paths     bool // no name is a snapshot, even if it contains an @
+	scheduleID uint64
+	extra      []string // see backupops.Origin
+	filesOnly  bool     // a directory selects only its files, and the volumes beside them
+	paths      bool     // no name is a snapshot, even if it contains an @
 }
 
 // BackupResult is the outcome for one volume.
@@ -55,6 +57,11 @@ func (c *Client) CreateBackups(ctx context.Context, r *Repository, names []strin
 	origin, err := c.backupOrigin(ctx, o.Schedule)
 	if err != nil {
 		return nil, err
+	}
+	origin.ScheduleID, origin.Extra = o.scheduleID, o.extra
+	if o.Schedule != "" && o.scheduleID == 0 {
+		status, _, _ := c.backupSchedule(ctx, o.Schedule) // without an ID, the backups only stay longer
+		origin.ScheduleID = status.GetSchedule().GetId()
 	}
 	blocks, err := c.BlockClient()
 	if err != nil {

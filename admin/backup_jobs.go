@@ -152,10 +152,18 @@ func (w backupWorker) backUp(ctx context.Context, job *metapb.BackupJob, progres
 	if err != nil {
 		return nil, err
 	}
+	defer r.Close()
 	names := views.Map(job.Volumes, func(v *metapb.BackupOutcome) string { return NamespacePath(v.Volume) })
-	return w.CreateBackups(ctx, r, names, CreateBackupOptions{Schedule: job.Schedule.GetName(), filesOnly: true, paths: true, Progress: func(p BackupProgress) {
+	o := CreateBackupOptions{Schedule: job.Schedule.GetName(), scheduleID: job.Run.GetSchedule(), filesOnly: true, paths: true}
+	o.Progress = func(p BackupProgress) {
 		progress(int64(p.Index)*p.Size+p.Position, int64(p.Count)*p.Size) // the volumes of a group count equally
-	}})
+	}
+	for _, v := range job.Volumes {
+		if v.Extra {
+			o.extra = append(o.extra, v.Volume)
+		}
+	}
+	return w.CreateBackups(ctx, r, names, o)
 }
 
 // setOutcome leaves the volume's name out of an error, so that the cluster's status can merge the

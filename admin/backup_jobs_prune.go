@@ -4,12 +4,10 @@ import (
 	"cmp"
 	"context"
 	"fmt"
-	"slices"
 
 	"google.golang.org/protobuf/proto"
 
 	"pstorage/admin/internal/backupops"
-	"pstorage/admin/views"
 	"pstorage/backup/repo"
 	"pstorage/backup/retention"
 	"pstorage/meta/metapb"
@@ -27,6 +25,7 @@ func (w backupWorker) runPrune(ctx context.Context, spec []byte, _ func(done, to
 	if worker.IsDeclined(err) {
 		return err
 	}
+	defer r.Close()
 	if err == nil && record.Job.Retention {
 		err = w.applyRetention(ctx, r, record)
 		record.Retained = err == nil
@@ -47,8 +46,7 @@ func (w backupWorker) applyRetention(ctx context.Context, r *Repository, record 
 	if err != nil {
 		return err
 	}
-	schedules, err := w.BackupSchedules(ctx)
-	schedules = slices.DeleteFunc(schedules, func(s views.BackupSchedule) bool { return s.Repository != r.name })
+	schedules, err := schedulesOf(ctx, w.Client, r.name)
 	if err != nil || len(schedules) == 0 {
 		return err
 	}
@@ -57,9 +55,7 @@ func (w backupWorker) applyRetention(ctx context.Context, r *Repository, record 
 		return fmt.Errorf("cannot list the backups: %w", backupError(err))
 	}
 	for _, s := range schedules {
-		keep := s.Retention
-		expired, err := all.Expired(backupops.RetentionOptions{Schedule: s.Name, Cluster: cluster,
-			Policy: retention.Policy{Hourly: int(keep.Hourly), Daily: int(keep.Daily), Weekly: int(keep.Weekly), Monthly: int(keep.Monthly)}})
+		expired, err := all.Expired(retentionOf(s, cluster))
 		if len(expired) > 0 {
 			if err = w.announceDeletion(ctx, s, record.Job); err == nil {
 				record.Deleted, err = true, r.DeleteBackups(ctx, &DeleteBackupsPlan{expired})
@@ -72,22 +68,42 @@ func (w backupWorker) applyRetention(ctx context.Context, r *Repository, record 
 	return nil
 }
 
+// schedulesOf returns the schedules that back up to a repository.
+func schedulesOf(ctx context.Context, c *Client, repository string) (list []*metapb.BackupSchedule, _ error) {
+	reply, err := listBackups(ctx, c, metapb.BackupsClient.ListBackupSchedules, &metapb.ListBackupSchedulesRequest{})
+	for _, status := range reply.GetSchedules() {
+		if status.Schedule.GetRepository() == repository {
+			list = append(list, status.Schedule)
+		}
+	}
+	return list, err
+}
+
+func policyOf(s *metapb.BackupSchedule) retention.Policy {
+	return retention.Policy{Hourly: int(s.Hourly), Daily: int(s.Daily), Weekly: int(s.Weekly), Monthly: int(s.Monthly)}
+}
+
+// retentionOf applies a schedule's policy to the backups that it has made.
+func retentionOf(s *metapb.BackupSchedule, cluster string) backupops.RetentionOptions {
+	return backupops.RetentionOptions{Policy: policyOf(s), Schedule: s.Name, Cluster: cluster, Owner: &backupops.Owner{ID: s.Id, Legacy: !s.OwnsById}}
+}
+
 // announceDeletion makes a prune due before backups are deleted. If this worker dies afterwards,
 // the next attempt finds nothing to delete, and would not know that there is space to free.
 //
 // It fails if the plan was made for settings that no longer apply. Planning can take minutes, and
 // this worker may have been cut off from the leader.
-func (w backupWorker) announceDeletion(ctx context.Context, planned views.BackupSchedule, job *metapb.PruneJob) error {
+func (w backupWorker) announceDeletion(ctx context.Context, planned *metapb.BackupSchedule, job *metapb.PruneJob) error {
 	status, _, err := w.backupSchedule(ctx, planned.Name)
 	if err != nil {
 		return err
 	}
-	now := views.NewBackupSchedule(status)
+	now := status.Schedule
 	repository, err := w.RegisteredRepository(ctx, now.Repository)
 	if err != nil {
 		return err
 	}
-	if now.Retention != planned.Retention || now.Repository != planned.Repository || repository.AppendOnly {
+	if policyOf(now) != policyOf(planned) || now.Id != planned.Id || now.Repository != planned.Repository || repository.AppendOnly {
 		return Errorf(Changed, "its settings were changed meanwhile")
 	}
 	_, err = callBackups(ctx, w.Client, metapb.BackupsClient.RecordPrune,

@@ -25,8 +25,13 @@ func (p *DeleteBackupsPlan) Backups() []views.Backup { return views.Map(p.backup
 
 // Question returns what to ask before the deletion.
 func (p *DeleteBackupsPlan) Question() string {
+	return backupLines(p.Backups()) + "Delete " + english.Count(len(p.backups), "backup") + "?"
+}
+
+// backupLines describes backups, one to a line.
+func backupLines(backups []views.Backup) string {
 	var text strings.Builder
-	for _, b := range p.Backups() {
+	for _, b := range backups {
 		switch fmt.Fprintf(&text, "  %s", b.At()); {
 		case b.Error != "":
 			text.WriteString(", damaged\n")
@@ -36,7 +41,7 @@ func (p *DeleteBackupsPlan) Question() string {
 			fmt.Fprintf(&text, " of %s UTC\n", b.Created.Format(time.DateTime))
 		}
 	}
-	return text.String() + "Delete " + english.Count(len(p.backups), "backup") + "?"
+	return text.String()
 }
 
 // PlanDeleteBackups finds backups, each once. A name is VOLUME@ID, VOLUME@latest or @ID.
@@ -78,7 +83,7 @@ func (r *Repository) PlanRetention(ctx context.Context, o RetentionOptions) (*De
 	if err != nil {
 		return nil, backupError(err)
 	}
-	expired, err := all.Expired(backupops.RetentionOptions(o))
+	expired, err := all.Expired(backupops.RetentionOptions{Policy: o.Policy, Schedule: o.Schedule, Cluster: o.Cluster, Volumes: o.Volumes})
 	if err != nil {
 		return nil, backupError(err)
 	}

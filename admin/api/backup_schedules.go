@@ -82,6 +82,7 @@ func (c *caller) getBackupSchedule(ctx context.Context, in *struct{ BackupSchedu
 
 func (c *caller) setBackupSchedule(ctx context.Context, in *struct {
 	BackupSchedulePath
+	ExpiryConsent
 	Body SetBackupScheduleRequest
 }) (*reply[BackupSchedule], error) {
 	b := in.Body
@@ -92,9 +93,13 @@ func (c *caller) setBackupSchedule(ctx context.Context, in *struct {
 	if err != nil {
 		return nil, err
 	}
-	s, err := c.admin.SetBackupSchedule(ctx, in.Schedule, admin.BackupScheduleOptions{Repository: b.Repository, Paths: paths, Labels: b.Labels,
+	o := admin.BackupScheduleOptions{Repository: b.Repository, Paths: paths, Labels: b.Labels,
 		Retention: views.BackupRetention{Hourly: b.Hourly, Daily: b.Daily, Weekly: b.Weekly, Monthly: b.Monthly},
-		At:        b.At, Group: b.Group, Bandwidth: b.Bandwidth, NoVerify: b.NoVerify})
+		At:        b.At, Group: b.Group, Bandwidth: b.Bandwidth, NoVerify: b.NoVerify}
+	if err := in.check(func() (*admin.ExpiryPlan, error) { return c.admin.PlanBackupSchedule(ctx, in.Schedule, o) }); err != nil {
+		return nil, err
+	}
+	s, err := c.admin.SetBackupSchedule(ctx, in.Schedule, o)
 	return &reply[BackupSchedule]{newBackupSchedule(s)}, err
 }
 

@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"net/url"
+	"os"
 	"strings"
 	"testing"
 	"time"
@@ -73,6 +74,13 @@ func TestBackupsFromCreationToDeletion(t *testing.T) {
 	root.do("POST /backup-schedules/s/run", keyHeader, "s")
 	root.await("GET /backup-schedules/s", `"state":"ok"`)
 	root.do("GET" + nas + "/backups").has(`"schedule":"s"`)
+
+	const shorter = ` {"repository":"nas","paths":["t/v"],"hourly":1}`
+	if err := os.Rename(directory, t.TempDir()+"/unmounted"); err != nil {
+		t.Fatal(err)
+	}
+	root.send("PUT /backup-schedules/s" + shorter).fails(admin.Refused).has("force=true")
+	root.do("PUT /backup-schedules/s?force=true" + shorter).has(`"hourly":1`)
 }
 
 func (s *site) listen() admin.PairOptions {

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 
+	"pstorage/admin"
 	"pstorage/admin/views"
 )
 
@@ -42,11 +43,16 @@ func (c *caller) getSchedule(ctx context.Context, in *struct{ VolumePath }) (*ta
 
 func (c *caller) setSchedule(ctx context.Context, in *struct {
 	VolumeChange
+	ExpiryConsent
 	Body ScheduleRequest
 }) (*tagged[Schedule], error) {
 	ctx, v, err := c.volumeToChange(ctx, in.VolumeChange)
+	schedule := new(views.Schedule(in.Body.Retention))
 	if err == nil {
-		v, err = c.admin.ScheduleSnapshots(ctx, v.Name, new(views.Schedule(in.Body.Retention)))
+		err = in.ExpiryConsent.check(func() (*admin.ExpiryPlan, error) { return c.admin.PlanSnapshotSchedule(ctx, schedule, v.Name) })
+	}
+	if err == nil {
+		v, err = c.admin.ScheduleSnapshots(ctx, v.Name, schedule)
 	}
 	return &tagged[Schedule]{revisionTag(v.Revision), newSchedule(v)}, err
 }

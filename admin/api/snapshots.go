@@ -166,11 +166,16 @@ func (c *caller) createSnapshot(ctx context.Context, in *body[CreateSnapshotRequ
 func (c *caller) updateSnapshot(ctx context.Context, in *struct {
 	SnapshotPath
 	Conditional
+	ExpiryConsent
 	Body UpdateSnapshotRequest
 }) (*tagged[Snapshot], error) {
 	s, err := c.snapshot(ctx, in.Snapshot)
 	first, changed := in.onSnapshot(ctx, s)
-	if err = cmp.Or(err, changed, in.Body.check(), checkNoGroup(in.Body.Labels, in.Body.RemoveLabels)); err == nil && in.Body.Protected != nil {
+	err = cmp.Or(err, changed, in.Body.check(), checkNoGroup(in.Body.Labels, in.Body.RemoveLabels))
+	if err == nil && in.Body.Protected != nil && !*in.Body.Protected {
+		err = in.ExpiryConsent.check(func() (*admin.ExpiryPlan, error) { return c.admin.PlanUnprotect(ctx, s.UUID) })
+	}
+	if err == nil && in.Body.Protected != nil {
 		s, err = c.admin.ProtectSnapshot(first, s.UUID, *in.Body.Protected)
 	}
 	if err != nil || in.Body.empty() {

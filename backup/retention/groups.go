@@ -57,8 +57,9 @@ func (p Policy) markReach(backups []Backup, members []int, groups map[string][]i
 		return
 	}
 	rules := p.rules()
-	p.mark(backups, members, reached, rules) // the policy keeps these in any case
-	p.mark(backups, grouped, reached, rules)
+	p.mark(backups, ofKinds(backups, members, Scheduled, Manual), reached, rules) // the policy keeps these in any case
+	p.mark(backups, ofKinds(backups, grouped, Scheduled, Manual), reached, rules)
+	p.mark(backups, grouped, reached, nil) // the most recent ones, which sorts them
 	if newest := backups[grouped[0]]; len(groups[newest.Group]) < newest.GroupSize {
 		for _, i := range grouped {
 			reached[i] = true

@@ -8,6 +8,7 @@
 //   - The policy counts periods that have a backup, not elapsed time. Backups therefore do not
 //     expire while no new ones are made, whatever the clock says.
 //   - A backup that is dated in the future is kept and uses no part of the policy.
+//   - A backup that was made outside a schedule's periods takes the place of no scheduled one.
 //   - A group is kept or expires as a whole, with one exception. The backups of a series that has
 //     ended never expire, so they keep the rest of their groups only as far as the policy reaches.
 //
@@ -33,6 +34,32 @@ type Policy struct {
 // IsZero reports whether the policy has no rule. Such a policy keeps everything.
 func (p Policy) IsZero() bool { return max(p.Last, p.Hourly, p.Daily, p.Weekly, p.Monthly) <= 0 }
 
+// Covers reports whether the policy is certain to keep everything that another one keeps.
+func (p Policy) Covers(other Policy) bool {
+	if p.IsZero() || other.IsZero() {
+		return p.IsZero()
+	}
+	asMany := p.Last >= other.Last && p.Hourly >= other.Hourly && p.Daily >= other.Daily && p.Weekly >= other.Weekly && p.Monthly >= other.Monthly
+	return asMany && p.shortestRule() == other.shortestRule() // that rule keeps the extra backups
+}
+
+// shortestRule returns the index of the rule with the shortest period, or -1.
+func (p Policy) shortestRule() int {
+	return slices.IndexFunc(p.rules(), func(r rule) bool { return r.count > 0 })
+}
+
+// Kind says why a backup was made.
+type Kind int
+
+// Kinds of backups.
+const (
+	Scheduled Kind = iota // the backup of one of a schedule's periods
+	Manual                // without a schedule; it counts for the policy, but displaces no scheduled one
+	// Extra is a further backup by a schedule within one period. It does not count for the policy,
+	// and stays for as long as the rule with the shortest period reaches back to it.
+	Extra
+)
+
 // Backup is what the decision depends on.
 type Backup struct {
 	Series string // the policy applies to each series separately
@@ -43,6 +70,7 @@ type Backup struct {
 	Holder   string
 	Sequence uint64 // order of creation within the series, independent of clocks
 	Created  time.Time
+	Kind     Kind
 	Exempt   bool // the policy does not apply to it, but it keeps its group
 	// Dependent is set if it belongs to no series, and stays as long as its holder or, without one,
 	// its group does.
@@ -66,7 +94,7 @@ func Expired(p Policy, backups []Backup, now time.Time) (expired []int) {
 		keep[i] = keep[i] || b.Final && now.Sub(b.Created) < p.shortestSpan()
 	}
 	for _, members := range series {
-		p.mark(backups, members, keep, p.rules())
+		p.markSeries(backups, members, keep)
 	}
 	p.keepGroups(backups, series, keep)
 	for i := range backups {
@@ -83,9 +111,31 @@ func (p Policy) shortestSpan() time.Duration {
 	return cmp.Or(time.Duration(p.Hourly)*time.Hour, time.Duration(p.Daily)*day, time.Duration(p.Weekly)*7*day, time.Duration(p.Monthly)*31*day, day)
 }
 
+// markSeries sets keep for the members of one series that the policy selects.
+func (p Policy) markSeries(backups []Backup, members []int, keep []bool) {
+	p.mark(backups, members, keep, nil) // the most recent ones, of any kind
+	rules, shortest := p.rules(), p.shortestRule()
+	if shortest < 0 {
+		return
+	}
+	p.Last = 0
+	p.mark(backups, ofKinds(backups, members, Scheduled), keep, p.rules())
+	p.mark(backups, ofKinds(backups, members, Scheduled, Manual), keep, rules)
+	for _, i := range ofKinds(backups, members, Extra) {
+		keep[i] = keep[i] || !backups[i].Created.Before(rules[shortest].since)
+	}
+}
+
+func ofKinds(backups []Backup, members []int, kinds ...Kind) []int {
+	return slices.DeleteFunc(slices.Clone(members), func(i int) bool { return !slices.Contains(kinds, backups[i].Kind) })
+}
+
 // mark sets keep for the members of one series that a rule selects. It limits each rule that has
 // used up its count to the periods since the oldest one that it has selected.
 func (p Policy) mark(backups []Backup, members []int, keep []bool, rules []rule) {
+	if len(members) == 0 {
+		return
+	}
 	bySequence := func(i, j int) int { return cmp.Compare(backups[j].Sequence, backups[i].Sequence) }
 	byDate := func(i, j int) int { return backups[j].Created.Compare(backups[i].Created) }
 

@@ -146,3 +146,35 @@ func TestAKeptHolderKeepsItsMembers(t *testing.T) {
 		t.Errorf("expired: %v", expired)
 	}
 }
+
+func TestABackupOutsideTheScheduleDisplacesNoOther(t *testing.T) {
+	policies := []retention.Policy{{Daily: 1}, {Daily: 7, Weekly: 4, Monthly: 12}, {Hourly: 3}, {Monthly: 1}}
+	for seed := range uint64(40) {
+		r, p := rand.New(rand.NewPCG(seed, 0)), policies[seed%4]
+		var backups []retention.Backup
+		for at := now.AddDate(0, 0, -20); at.Before(now); at = at.Add(time.Duration(1+r.IntN(20)) * time.Hour) {
+			before := kept(p, backups)
+			kind := []retention.Kind{retention.Scheduled, retention.Extra}[r.IntN(2)]
+			backups = append(backups, retention.Backup{Sequence: uint64(len(backups)), Created: at, Kind: kind})
+			after := kept(p, backups)
+			for _, b := range before {
+				if kind == retention.Extra && !slices.Contains(after, b) {
+					t.Fatalf("seed %d: the extra backup of %v displaces that of %v", seed, at, b.Created)
+				}
+			}
+		}
+	}
+}
+
+func TestWhenBackupsOutsideTheScheduleExpire(t *testing.T) {
+	const scheduled, manual, extra = retention.Scheduled, retention.Manual, retention.Extra
+	var backups []retention.Backup // two on each day
+	for i, kind := range []retention.Kind{scheduled, extra, scheduled, extra, scheduled, manual} {
+		backups = append(backups, retention.Backup{Sequence: uint64(i), Created: now.AddDate(0, 0, i/2-3).Add(time.Duration(i) * time.Hour), Kind: kind})
+	}
+	for p, want := range map[retention.Policy][]int{{Daily: 3}: nil, {Daily: 2}: {0, 1}, {Daily: 1}: {0, 1, 2, 3}, {Last: 1}: {0, 1, 2, 3, 4}} {
+		if got := retention.Expired(p, backups, now); !slices.Equal(got, want) {
+			t.Errorf("%+v: %v expire, want %v", p, got, want)
+		}
+	}
+}

@@ -189,7 +189,7 @@ func TestAScheduledBackupSurvivesLeaderChanges(t *testing.T) {
 		s.expect(err)
 		s.complete(2)
 		s.verify()
-		if all, err := s.repo.Backups(context.Background()); err != nil || len(all) != 2 {
+		if all, err := s.repo.Backups(context.Background()); err != nil || len(all) != 4 { // the requested ones displace none
 			s.wrong("retention has left %v: %v", all, err)
 		}
 

@@ -23,6 +23,9 @@ import (
 // backupLevel: the state has backup repositories, backup schedules and Node.backups.
 const backupLevel = 12
 
+// ScheduleIdentityLevel: a new schedule does not take over the backups of a removed one.
+const ScheduleIdentityLevel = 16
+
 // Limits of backups. Part of the format.
 const (
 	MaxBackupRepositories = 64
@@ -241,8 +244,8 @@ func (table backupScheduleTable) set(c *fsmpb.SetBackupSchedule) error {
 	}
 	slices.Sort(s.Paths)
 	s.Paths, s.Id, s.Requested = slices.Compact(s.Paths), have.GetId(), have.GetRequested()
-	if have.GetRepository() != s.Repository {
-		s.Id = table.tx.count([]byte(lastBackupKey))
+	if s.OwnsById = have.GetOwnsById(); have.GetRepository() != s.Repository {
+		s.Id, s.OwnsById = table.tx.count([]byte(lastBackupKey)), table.tx.level() >= ScheduleIdentityLevel
 	}
 	table.tx.putMessage(table.tx.cluster, []byte(backupSchedulePrefix+s.Name), s)
 	return nil

@@ -661,6 +661,8 @@ type BackupSchedule struct {
 	Group         bool                   `protobuf:"varint,10,opt,name=group,proto3" json:"group,omitempty"`
 	Bandwidth     uint64                 `protobuf:"varint,11,opt,name=bandwidth,proto3" json:"bandwidth,omitempty"` // bytes per second; 0: unlimited
 	NoVerify      bool                   `protobuf:"varint,12,opt,name=no_verify,json=noVerify,proto3" json:"no_verify,omitempty"`
+	Id            uint64                 `protobuf:"varint,920,opt,name=id,proto3" json:"id,omitempty"`
+	OwnsById      bool                   `protobuf:"varint,921,opt,name=owns_by_id,json=ownsById,proto3" json:"owns_by_id,omitempty"` // only in replies, as in the state
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -775,6 +777,20 @@ func (x *BackupSchedule) GetBandwidth() uint64 {
 func (x *BackupSchedule) GetNoVerify() bool {
 	if x != nil {
 		return x.NoVerify
+	}
+	return false
+}
+
+func (x *BackupSchedule) GetId() uint64 {
+	if x != nil {
+		return x.Id
+	}
+	return 0
+}
+
+func (x *BackupSchedule) GetOwnsById() bool {
+	if x != nil {
+		return x.OwnsById
 	}
 	return false
 }
@@ -1339,6 +1355,7 @@ func (x *PruneJob) GetPrune() bool {
 }
 
 // BackupOutcome has either id and time_unix, or error. In a BackupJob, it has neither.
+// extra is only in a BackupJob: the schedule already has a backup of the volume in the present period.
 type BackupOutcome struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Uuid          []byte                 `protobuf:"bytes,1,opt,name=uuid,proto3" json:"uuid,omitempty"`
@@ -1346,6 +1363,7 @@ type BackupOutcome struct {
 	Id            string                 `protobuf:"bytes,3,opt,name=id,proto3" json:"id,omitempty"`
 	TimeUnix      int64                  `protobuf:"varint,4,opt,name=time_unix,json=timeUnix,proto3" json:"time_unix,omitempty"`
 	Error         string                 `protobuf:"bytes,5,opt,name=error,proto3" json:"error,omitempty"`
+	Extra         bool                   `protobuf:"varint,920,opt,name=extra,proto3" json:"extra,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1413,6 +1431,13 @@ func (x *BackupOutcome) GetError() string {
 		return x.Error
 	}
 	return ""
+}
+
+func (x *BackupOutcome) GetExtra() bool {
+	if x != nil {
+		return x.Extra
+	}
+	return false
 }
 
 type RecordBackupsRequest struct {
@@ -2259,7 +2284,7 @@ const file_meta_metapb_backups_proto_rawDesc = "" +
 	"\x1bListBackupRepositoriesReply\x12F\n" +
 	"\frepositories\x18\x01 \x03(\v2\".pstorage.meta.v1.BackupRepositoryR\frepositories\",\n" +
 	"\x16GetBackupAccessRequest\x12\x12\n" +
-	"\x04name\x18\x01 \x01(\tR\x04name\"\xc6\x02\n" +
+	"\x04name\x18\x01 \x01(\tR\x04name\"\xf6\x02\n" +
 	"\x0eBackupSchedule\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x1e\n" +
 	"\n" +
@@ -2275,7 +2300,10 @@ const file_meta_metapb_backups_proto_rawDesc = "" +
 	"\x05group\x18\n" +
 	" \x01(\bR\x05group\x12\x1c\n" +
 	"\tbandwidth\x18\v \x01(\x04R\tbandwidth\x12\x1b\n" +
-	"\tno_verify\x18\f \x01(\bR\bnoVerify\"\x9a\x04\n" +
+	"\tno_verify\x18\f \x01(\bR\bnoVerify\x12\x0f\n" +
+	"\x02id\x18\x98\a \x01(\x04R\x02id\x12\x1d\n" +
+	"\n" +
+	"owns_by_id\x18\x99\a \x01(\bR\bownsById\"\x9a\x04\n" +
 	"\x14BackupScheduleStatus\x12<\n" +
 	"\bschedule\x18\x01 \x01(\v2 .pstorage.meta.v1.BackupScheduleR\bschedule\x12\x18\n" +
 	"\avolumes\x18\x02 \x01(\x04R\avolumes\x12\x10\n" +
@@ -2320,13 +2348,14 @@ const file_meta_metapb_backups_proto_rawDesc = "" +
 	"repository\x12\x1a\n" +
 	"\bposition\x18\x02 \x01(\x04R\bposition\x12\x1c\n" +
 	"\tretention\x18\x03 \x01(\bR\tretention\x12\x14\n" +
-	"\x05prune\x18\x04 \x01(\bR\x05prune\"~\n" +
+	"\x05prune\x18\x04 \x01(\bR\x05prune\"\x95\x01\n" +
 	"\rBackupOutcome\x12\x12\n" +
 	"\x04uuid\x18\x01 \x01(\fR\x04uuid\x12\x16\n" +
 	"\x06volume\x18\x02 \x01(\tR\x06volume\x12\x0e\n" +
 	"\x02id\x18\x03 \x01(\tR\x02id\x12\x1b\n" +
 	"\ttime_unix\x18\x04 \x01(\x03R\btimeUnix\x12\x14\n" +
-	"\x05error\x18\x05 \x01(\tR\x05error\"\xa2\x01\n" +
+	"\x05error\x18\x05 \x01(\tR\x05error\x12\x15\n" +
+	"\x05extra\x18\x98\a \x01(\bR\x05extra\"\xa2\x01\n" +
 	"\x14RecordBackupsRequest\x12\x1e\n" +
 	"\n" +
 	"repository\x18\x01 \x01(\tR\n" +

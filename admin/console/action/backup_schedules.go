@@ -35,10 +35,10 @@ var backupScheduleActions = []*Action{
 		Fields: append([]Field{{Name: "name", Label: "Name", Example: "nightly"}}, scheduleFields...)},
 	{ID: "edit-backup-schedule", run: setBackupSchedule, prepare: prepareSchedule, Title: "Edit backup schedule {name}", Button: "Save",
 		Words: words("backup schedule set"), Next: backupsPage, Fields: append([]Field{scheduleName, prepared("was")}, scheduleFields...),
-		About: "If you keep fewer backups, the schedule deletes the older ones."},
+		About: "If you keep fewer backups, the schedule deletes the older ones. You are asked first."},
 	{ID: "run-backup-schedule", run: runBackupSchedule, Title: "Run backup schedule {name}", Button: "Back up now",
 		Words: words("backup schedule run --no-wait"), Next: backupsPage, Fields: []Field{scheduleName},
-		About: "All volumes of the schedule are backed up now. The backups count toward its retention, so they replace earlier ones of the same day or hour."},
+		About: "All volumes of the schedule are backed up now. The backups replace no earlier ones."},
 	{ID: "remove-backup-schedule", run: removeBackupSchedule, Title: "Remove backup schedule {name}", Button: "Remove",
 		Words: words("backup schedule remove"), Next: backupsPage, Fields: []Field{scheduleName}, Destroys: true,
 		About: "Running backups are stopped. Existing backups are kept, and no longer expire."},
@@ -123,6 +123,10 @@ func setBackupSchedule(ctx context.Context, t *task) (err error) {
 		return err
 	}
 	if err := checkReplaceable(ctx, t); err != nil {
+		return err
+	}
+	plan, err := t.admin.PlanBackupSchedule(ctx, t.text("name"), o)
+	if err := t.confirm(ctx, plan, err); err != nil {
 		return err
 	}
 	s, err := t.admin.SetBackupSchedule(ctx, t.text("name"), o)

@@ -72,6 +72,10 @@ func scheduleSnapshots(ctx context.Context, t *task) error {
 		}
 		*count = uint32(n)
 	}
+	plan, err := t.admin.PlanSnapshotSchedule(ctx, &s, t.text("volume"))
+	if err := t.confirm(ctx, plan, err); err != nil {
+		return err
+	}
 	v, err := t.admin.ScheduleSnapshots(ctx, t.text("volume"), &s)
 	return t.result(err, "snapshots of %s: %s", v.Name, v.Schedule)
 }
@@ -88,6 +92,12 @@ func measureSnapshots(ctx context.Context, t *task) error {
 
 // protectSnapshot protects or unprotects.
 func protectSnapshot(ctx context.Context, t *task) error {
+	if t.Action.ID == "unprotect" {
+		plan, err := t.admin.PlanUnprotect(ctx, t.text("snapshot"))
+		if err := t.confirm(ctx, plan, err); err != nil {
+			return err
+		}
+	}
 	s, err := t.admin.ProtectSnapshot(ctx, t.text("snapshot"), t.Action.ID == "protect")
 	return t.result(err, "%sed %s", t.Action.ID, s.At())
 }

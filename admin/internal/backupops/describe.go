@@ -19,10 +19,12 @@ import (
 
 // Origin is what all backups of a run record about their cluster.
 type Origin struct {
-	Cluster   string // its name
-	ClusterID uuid.UUID
-	Schedule  string           // that makes the backups; empty: none
-	Exports   []*metapb.Export // of all volumes
+	Cluster    string // its name
+	ClusterID  uuid.UUID
+	Schedule   string // that makes the backups; empty: none
+	ScheduleID uint64
+	Extra      []string         // the volumes and directories that the schedule has already backed up in this period
+	Exports    []*metapb.Export // of all volumes
 }
 
 // describer collects the metadata of the backups of one run.
@@ -30,14 +32,15 @@ type describer struct {
 	c           Cluster
 	cluster     uuid.UUID
 	common      Metadata
+	extra       []string
 	exports     []*metapb.Export
 	directories map[string]DirectoryRecord // by path
 	targets     map[string]*TargetRecord   // by IQN
 }
 
 func newDescriber(c Cluster, o Origin) *describer {
-	common := Metadata{Version: metadataVersion, Cluster: o.Cluster, ClusterID: hex.EncodeToString(o.ClusterID[:]), Schedule: o.Schedule}
-	return &describer{c, o.ClusterID, common, o.Exports, map[string]DirectoryRecord{}, map[string]*TargetRecord{}}
+	common := Metadata{Version: metadataVersion, Cluster: o.Cluster, ClusterID: hex.EncodeToString(o.ClusterID[:]), Schedule: o.Schedule, ScheduleID: o.ScheduleID}
+	return &describer{c, o.ClusterID, common, o.Extra, o.Exports, map[string]DirectoryRecord{}, map[string]*TargetRecord{}}
 }
 
 // note remembers captured directories, which may be gone by the time of their files' backups.
@@ -52,7 +55,7 @@ func (d *describer) note(entries []*metapb.CapturedEntry) {
 // describe returns the metadata for the backup of an item with so many bytes.
 func (d *describer) describe(ctx context.Context, it *Item, length uint64) (_ json.RawMessage, err error) {
 	m := d.common
-	m.UUID, m.Length = it.UUID(), length
+	m.UUID, m.Length, m.Extra = it.UUID(), length, isSelected(it.Name, d.extra)
 	for dir := path.Dir(pathOf(it.Name)); len(dir) > 1; dir = path.Dir(dir) {
 		record, err := d.directory(ctx, dir)
 		if err != nil {

@@ -29,6 +29,9 @@ type Metadata struct {
 	Cluster   string `json:"cluster,omitempty"`
 	ClusterID string `json:"cluster_id"`
 	Schedule  string `json:"schedule,omitempty"` // that made the backup
+	// ScheduleID tells the schedule from others that had its name. Releases before 0.7 record none.
+	ScheduleID uint64 `json:"schedule_id,omitempty"`
+	Extra      bool   `json:"extra,omitempty"` // the schedule already had a backup of that period
 
 	// File and Layer identify the snapshot within the cluster. Its UUID does not, since a user can
 	// give the UUID of a deleted snapshot to another one.

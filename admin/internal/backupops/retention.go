@@ -21,6 +21,33 @@ type RetentionOptions struct {
 	Schedule string   // name of the schedule that has made them
 	Cluster  string   // name or ID of the cluster that they are from
 	Volumes  []string // a name that ends with a slash stands for the volumes below that directory
+	Owner    *Owner   // nil: any schedule with the name
+}
+
+// Owner identifies a schedule among those that have had its name.
+type Owner struct {
+	ID     uint64
+	Legacy bool // it also owns the backups that record no ID
+}
+
+func (o *Owner) owns(m Metadata) bool {
+	switch {
+	case o == nil:
+		return true
+	case m.ScheduleID == 0:
+		return o.Legacy
+	}
+	return m.ScheduleID == o.ID
+}
+
+func kindOf(m Metadata) retention.Kind {
+	switch {
+	case m.Schedule == "":
+		return retention.Manual
+	case m.Extra:
+		return retention.Extra
+	}
+	return retention.Scheduled
 }
 
 // Inventory is all backups of a repository, with their views at the same indexes.
@@ -75,7 +102,7 @@ func (all Inventory) expired(o RetentionOptions) []*repo.Backup {
 			identity = "path " + v.Volume
 		}
 		candidates[i] = retention.Backup{Series: v.ClusterID + " " + identity, Group: v.Group, GroupSize: v.GroupSize, Sequence: v.Sequence, Created: v.Created,
-			Exempt: !o.selects(v), Dependent: v.PartOf != ""}
+			Kind: kindOf(metadata[i]), Exempt: !o.selects(v) || !o.Owner.owns(metadata[i]), Dependent: v.PartOf != ""}
 		series[candidates[i].Series] = append(series[candidates[i].Series], i)
 	}
 	for _, members := range series {

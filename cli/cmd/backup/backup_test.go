@@ -106,7 +106,8 @@ func TestBackupsAreListedRestoredAndPruned(t *testing.T) {
 		t.Errorf("a dry run does not say so, on standard error alone: %+v", r)
 	}
 	s.want("prune --keep-last 1 --dry-run", cmdutil.ExitOK, "Would delete 1 backup")
-	s.want("prune --keep-last 1 --grace 0s", cmdutil.ExitOK, "Deleted 1 backup")
+	s.want("prune --keep-last 1 --grace 0s", cmdutil.ExitRefused, "Delete 1 backup?")
+	s.want("prune --keep-last 1 --grace 0s --yes", cmdutil.ExitOK, "Deleted 1 backup")
 	s.want("restore "+first.At()+" --to other", cmdutil.ExitNotFound, "does not exist")
 	s.want("restore db --file DIR/db.img", cmdutil.ExitOK, "to file")
 	s.wantContents("db.img")

@@ -125,6 +125,7 @@ type pruneOptions struct {
 	repositoryFlags
 	retention admin.RetentionOptions
 	prune     repo.PruneOptions
+	yes       bool
 }
 
 func pruneCommand(env *cmdutil.Env) *cobra.Command {
@@ -132,18 +133,19 @@ func pruneCommand(env *cmdutil.Env) *cobra.Command {
 	cmd := &cobra.Command{
 		Use: "prune [VOLUME | DIRECTORY/]...", Short: "Apply a retention policy and free unused space",
 		Long: `Delete the backups that no --keep flag selects, and free the space of deleted backups. Without a
---keep flag, no backup is deleted. This command needs no cluster and asks for no confirmation.
+--keep flag, no backup is deleted. The command lists the backups and asks before it deletes them. It
+needs no cluster.
 
 The policy applies separately to each of the specified volumes, or to every volume. Only periods
 that have a backup count. Periods are in UTC, and weeks begin on Monday. The command always keeps
 the newest backup of a volume, backups dated in the future, and all members of a group if it keeps
-one of them.
+one of them. A manual backup never takes the place of a scheduled one in a period.
 
 Backups and restores can run during a prune. The space of a deleted backup is freed by the first
 prune after the grace period, so that a running restore of that backup can complete. If data that a
 backup needs is missing, the command exits with code 6.`,
 		Example: `  pstorage backup prune --keep-daily 7 --keep-weekly 4 --dry-run --repo /mnt/b --password-file key
-  pstorage backup prune db --keep-last 10 --repo s3://backups/pcs1 --password-file key`,
+  pstorage backup prune db --keep-last 10 --yes --repo s3://backups/pcs1 --password-file key`,
 		RunE: func(cmd *cobra.Command, args []string) error {
 			if o.retention.Volumes = args; o.prune.Grace < 0 {
 				return cmdutil.Usagef("--grace must not be negative")
@@ -163,6 +165,7 @@ backup needs is missing, the command exits with code 6.`,
 	flags.StringVar(&o.retention.Schedule, "schedule", "", "apply the policy only to the backups of the schedule with this `NAME`")
 	flags.BoolVar(&o.prune.DryRun, "dry-run", false, "show what would be deleted, and change nothing")
 	flags.DurationVar(&o.prune.Grace, "grace", repo.DefaultGrace, "`TIME` for which unused data is kept")
+	flags.BoolVarP(&o.yes, "yes", "y", false, "skip confirmation")
 	clusterFlag(cmd, &o.retention.Cluster)
 	o.add(cmd)
 	o.addBandwidth(cmd)
@@ -171,6 +174,9 @@ backup needs is missing, the command exits with code 6.`,
 
 func (o *pruneOptions) run(ctx context.Context, env *cmdutil.Env, r *admin.Repository) error {
 	plan, err := r.PlanRetention(ctx, o.retention)
+	if err == nil && !o.prune.DryRun && !o.yes && len(plan.Backups()) > 0 {
+		err = env.Confirm(plan.Question(), "--yes")
+	}
 	if err == nil && !o.prune.DryRun {
 		err = r.DeleteBackups(ctx, plan)
 	}

@@ -99,7 +99,7 @@ func repoListCommand(env *cmdutil.Env) *cobra.Command {
 // repoChanges are the flags of "repo set".
 type repoChanges struct {
 	repositoryFlags
-	credentials, appendOnly, noObjectLock bool
+	credentials, appendOnly, noObjectLock, yes bool
 }
 
 func repoSetCommand(env *cmdutil.Env) *cobra.Command {
@@ -114,6 +114,15 @@ finish with the old credentials, and failed ones are retried at once.`,
 		Args: cmdutil.Exactly("NAME"),
 	}
 	cmd.RunE = env.RunE(func(ctx context.Context, env *cmdutil.Env, args []string) error {
+		if cmd.Flags().Changed("append-only") && !f.appendOnly {
+			plan, err := env.Admin().PlanEndAppendOnly(ctx, args[0])
+			if err == nil {
+				err = env.ConfirmExpiry(plan, f.yes)
+			}
+			if err != nil {
+				return err
+			}
+		}
 		r, err := f.apply(ctx, env.Admin(), args[0], cmd.Flags().Changed)
 		return env.Result(r, err, "changed repository %s", r.Name)
 	})
@@ -121,6 +130,7 @@ finish with the old credentials, and failed ones are retried at once.`,
 	cmd.Flags().BoolVar(&f.credentials, "s3-credentials", false, "replace the S3 credentials with those in the environment or the AWS profile")
 	cmd.Flags().BoolVar(&f.appendOnly, "append-only", false, appendOnlyUsage)
 	cmd.Flags().BoolVar(&f.noObjectLock, "no-object-lock", false, "the bucket is not meant to lock objects: ends the warning backup-not-locked")
+	cmdutil.ExpiryFlag(cmd, &f.yes)
 	return cmd
 }
 

@@ -29,6 +29,7 @@ role and run targetd, and reports late and failed backups in "pstorage stat".`,
 
 func scheduleSetCommand(env *cmdutil.Env) *cobra.Command {
 	var o admin.BackupScheduleOptions
+	var yes bool
 	cmd := &cobra.Command{
 		Use: "set NAME [VOLUME | DIRECTORY]... PERIOD=N...", Short: "Create or replace a backup schedule",
 		Long: `Back up volumes periodically. PERIOD is hourly, daily, weekly or monthly. The schedule runs once in
@@ -40,7 +41,8 @@ A directory selects all volumes below it, including future ones, and / selects t
 
 Periods start on the hour, at midnight, on Monday and on the first of the month, in UTC. --at delays
 them. A missed backup is made up for as soon as possible. Retention applies only to the backups of
-this schedule, and never deletes the last backup of a volume.`,
+this schedule, and never deletes the last backup of a volume. If the new retention lets backups
+expire, the command lists them and asks for confirmation.`,
 		Example: `  pstorage -c pcs1 backup schedule set nightly vms daily=7 weekly=4 monthly=12 --at 22:00
   pstorage -c pcs1 backup schedule set db db/data db/wal hourly=24 daily=7 --group
   pstorage -c pcs1 backup schedule set prod --label env=prod daily=30 --bwlimit 50M`,
@@ -48,6 +50,13 @@ this schedule, and never deletes the last backup of a volume.`,
 		RunE: env.RunE(func(ctx context.Context, env *cmdutil.Env, args []string) error {
 			var err error
 			if o.Paths, o.Retention, err = parseRetention(args[1:]); err != nil {
+				return err
+			}
+			plan, err := env.Admin().PlanBackupSchedule(ctx, args[0], o)
+			if err == nil {
+				err = env.ConfirmExpiry(plan, yes)
+			}
+			if err != nil {
 				return err
 			}
 			s, err := env.Admin().SetBackupSchedule(ctx, args[0], o)
@@ -61,6 +70,7 @@ this schedule, and never deletes the last backup of a volume.`,
 	flags.BoolVar(&o.Group, "group", false, "back up all volumes at the same instant, as a consistency group")
 	flags.BoolVar(&o.NoVerify, "no-verify", false, "do not verify the repository after backups, or read its data once a month")
 	cmdutil.BandwidthFlag(cmd, &o.Bandwidth, "transfer at most `SIZE` bytes per second, such as 50M, one volume at a time")
+	cmdutil.ExpiryFlag(cmd, &yes)
 	return cmd
 }
 
@@ -104,7 +114,8 @@ func scheduleRunCommand(env *cmdutil.Env) *cobra.Command {
 	cmd := &cobra.Command{
 		Use: "run NAME", Short: "Run a backup schedule now",
 		Long: `Have the cluster back up all volumes of a schedule now, and wait for the result. The backups
-continue if the command is interrupted. They count toward the schedule's retention.`,
+continue if the command is interrupted. They replace no other backup, and expire with the schedule's
+shortest period: after 7 days with daily=7.`,
 		Example: "  pstorage -c pcs1 backup schedule run nightly",
 		Args:    cmdutil.Exactly("NAME"),
 		RunE: env.RunE(func(ctx context.Context, env *cmdutil.Env, args []string) error {
@@ -124,7 +135,8 @@ continue if the command is interrupted. They count toward the schedule's retenti
 func scheduleRemoveCommand(env *cmdutil.Env) *cobra.Command {
 	return &cobra.Command{
 		Use: "remove NAME", Aliases: []string{"rm"}, Short: "Remove a backup schedule, and keep its backups",
-		Long:    "Remove a schedule and stop its running backups. Its existing backups stay and no longer expire.",
+		Long: `Remove a schedule and stop its running backups. Its existing backups stay and no longer expire, even
+if a new schedule gets the same name.`,
 		Example: "  pstorage -c pcs1 backup schedule remove nightly",
 		Args:    cmdutil.Exactly("NAME"),
 		RunE: env.RunE(func(ctx context.Context, env *cmdutil.Env, args []string) error {

@@ -35,6 +35,36 @@ func TestSchedulesInTheTerminal(t *testing.T) {
 	}
 }
 
+func TestCommandsAskBeforeSnapshotsExpire(t *testing.T) {
+	s := clitest.NewSession(t)
+	s.Run("", "create", "demo", "-s", "1G")
+	s.Run("", "snapshot", "schedule", "demo", "daily=5")
+	for _, name := range []string{"a", "b", "c", "manual"} {
+		s.Run("", "snapshot", "create", "demo", "--name", name)
+	}
+	for _, scheduled := range s.Meta.Snaps.All[:3] {
+		scheduled.Scheduled = 2 // daily
+	}
+	for _, c := range []struct {
+		line, says string
+		code       int
+	}{
+		{"snapshot schedule demo daily=4", "daily=4", 0},
+		{"snapshot schedule demo daily=2", "  demo@a\n  demo@b\n2 snapshots will expire", cmdutil.ExitRefused}, // one is due
+		{"snapshot schedule demo", "daily=4", 0},
+		{"snapshot schedule demo none", "none", 0},
+		{"snapshot protect demo@a", "protected", 0},
+		{"snapshot schedule demo daily=2", "  demo@b\n1 snapshot will expire", cmdutil.ExitRefused},
+		{"snapshot schedule demo daily=2 --yes", "  demo@b\n1 snapshot will expire", 0},
+		{"snapshot unprotect demo@a", "  demo@a\n1 snapshot will expire", cmdutil.ExitRefused},
+		{"snapshot unprotect demo@a --yes", "unprotected", 0},
+	} {
+		if r := s.Run("", strings.Fields(c.line)...); r.Code != c.code || !strings.Contains(r.Out+r.Err, c.says) {
+			t.Errorf("%s: exit %d, %s%s", c.line, r.Code, r.Out, r.Err)
+		}
+	}
+}
+
 func TestSchedulesOfLUNs(t *testing.T) {
 	s := clitest.OnHost(t)
 	s.Play("create -n test1 -a 192.168.10.100", "lun-add -t T1 -l 0 -s 10G", "lun-add -t T1 -l 7 -s 1G")

@@ -185,7 +185,8 @@ func runUsage(ctx context.Context, env *cmdutil.Env, volume string) error {
 }
 
 func protectCommand(env *cmdutil.Env, name, short string, protected bool) *cobra.Command {
-	return &cobra.Command{
+	var yes bool
+	cmd := &cobra.Command{
 		Use: name + " VOLUME@NAME", Short: short,
 		Long: short + ".\n\n" +
 			"A protected snapshot cannot be deleted and does not expire under a snapshot schedule. Its volume can\n" +
@@ -193,18 +194,32 @@ func protectCommand(env *cmdutil.Env, name, short string, protected bool) *cobra
 		Example: "  pstorage -c pcs1 snapshot " + name + " demo@before-upgrade",
 		Args:    cmdutil.Exactly("VOLUME@NAME"), ValidArgsFunction: env.CompleteSnapshots,
 		RunE: func(cmd *cobra.Command, args []string) error {
-			return runProtect(cmd.Context(), env, name, args[0], protected)
+			return runProtect(cmd.Context(), env, name, args[0], protected, yes)
 		},
 	}
+	if !protected {
+		cmdutil.ExpiryFlag(cmd, &yes)
+	}
+	return cmd
 }
 
-func runProtect(ctx context.Context, env *cmdutil.Env, verb, name string, protected bool) error {
+func runProtect(ctx context.Context, env *cmdutil.Env, verb, name string, protected, yes bool) error {
+	if !protected {
+		plan, err := env.Admin().PlanUnprotect(ctx, name)
+		if err == nil {
+			err = env.ConfirmExpiry(plan, yes)
+		}
+		if err != nil {
+			return err
+		}
+	}
 	s, err := env.Admin().ProtectSnapshot(ctx, name, protected)
 	return env.Result(s, err, "%sed %s", verb, s.At())
 }
 
 func scheduleCommand(env *cmdutil.Env) *cobra.Command {
-	return &cobra.Command{
+	var yes bool
+	cmd := &cobra.Command{
 		Use: "schedule VOLUME [[hourly=N] [daily=N] [weekly=N] | none]", Short: "Schedule snapshots and set their retention",
 		Long: `Schedule hourly, daily or weekly snapshots of a volume, and keep the newest N of each kind. The new
 schedule replaces the old one, so omitted periods are disabled. Specify "none" to remove the
@@ -215,19 +230,29 @@ its period has not ended. One snapshot can count toward several periods. Schedul
 named scheduled-DATE-TIME.
 
 A volume that has not been opened since its last snapshot is skipped. If a volume is not open, its
-previous client is fenced first. Protected snapshots and snapshots with clones never expire.`,
+previous client is fenced first. Protected snapshots and snapshots with clones never expire. If the
+new schedule lets snapshots expire, the command lists them and asks for confirmation.`,
 		Example: `  pstorage -c pcs1 snapshot schedule demo hourly=24 daily=7 weekly=4
   pstorage -c pcs1 snapshot schedule demo
   pstorage -c pcs1 snapshot schedule demo none`,
 		Args: cmdutil.AtLeast("VOLUME"), ValidArgsFunction: env.CompleteVolumes,
 		RunE: func(cmd *cobra.Command, args []string) error {
-			return runSchedule(cmd.Context(), env, args[0], args[1:])
+			return runSchedule(cmd.Context(), env, args[0], args[1:], yes)
 		},
 	}
+	cmdutil.ExpiryFlag(cmd, &yes)
+	return cmd
 }
 
-func runSchedule(ctx context.Context, env *cmdutil.Env, volume string, words []string) error {
+func runSchedule(ctx context.Context, env *cmdutil.Env, volume string, words []string, yes bool) error {
 	schedule, err := cmdutil.ParseSchedule(words)
+	if err != nil {
+		return err
+	}
+	plan, err := env.Admin().PlanSnapshotSchedule(ctx, schedule, volume)
+	if err == nil {
+		err = env.ConfirmExpiry(plan, yes)
+	}
 	if err != nil {
 		return err
 	}

@@ -89,7 +89,7 @@ func (l *lab) backUp() error {
 func (l *lab) latest() saved { return l.saved[len(l.saved)-1] }
 
 // pruneArguments delete all backups but the latest, and free their space at once.
-var pruneArguments = []string{"prune", "--keep-last", "1", "--grace", "0s"}
+var pruneArguments = []string{"prune", "--keep-last", "1", "--grace", "0s", "--yes"}
 
 func (l *lab) prune() error {
 	l.saved = l.saved[len(l.saved)-1:]

@@ -14,8 +14,10 @@ import (
 	"strings"
 	"time"
 
+	"pstorage/admin"
 	"pstorage/admin/views"
 	"pstorage/internal/retry"
+	"pstorage/itest/harness/cluster"
 	"pstorage/itest/harness/eventually"
 	"pstorage/itest/harness/s3"
 )
@@ -30,8 +32,11 @@ const (
 )
 
 // scheduleLab is a lab whose repository is registered, and whose volume has the schedule s. That
-// keeps one backup, so every run makes the previous backup expire.
-type scheduleLab struct{ *lab }
+// keeps one backup a month, and those of all runs on request.
+type scheduleLab struct {
+	*lab
+	kept []string // the IDs of the backups that retention must leave, oldest first
+}
 
 // Schedules takes a schedule through a series of faults, and then serves its backup. The cluster
 // must have three metadata servers. It calls report after each scenario.
@@ -111,18 +116,27 @@ func (l *scheduleLab) awaitJobs(expected func([]views.Job) bool) error {
 
 func noJobs(jobs []views.Job) bool { return len(jobs) == 0 }
 
-// settle waits until retention has left one verified backup, and compares that with the volume.
+// settle waits until the newest backup is verified, and compares it with the volume. Retention must
+// have left the earlier ones.
 func (l *scheduleLab) settle() error {
-	err := l.await(func() error {
-		list, err := query[[]views.Backup](l, "backup list")
-		if err != nil || len(list) != 1 {
-			return errors.Join(err, fmt.Errorf("the repository has %d backups, want 1", len(list)))
+	var list []views.Backup
+	err := l.await(func() (err error) {
+		if err := l.awaitJobs(noJobs); err != nil {
+			return err
 		}
-		l.saved = []saved{{list[0], sha256.Sum256(l.data)}}
+		if list, err = query[[]views.Backup](l, "backup list"); err != nil || len(list) == 0 {
+			return errors.Join(err, errors.New("the repository has no backups"))
+		}
+		l.saved = []saved{{list[len(list)-1], sha256.Sum256(l.data)}}
 		schedules, err := query[[]views.BackupSchedule](l, "backup schedule list")
-		if err != nil || schedules[0].Verified.Before(list[0].Created) {
+		if err != nil || schedules[0].Verified.Before(l.latest().Created) {
 			return errors.Join(err, errors.New("the backup has not been verified"))
 		}
+		ids := views.Map(list, func(b views.Backup) string { return b.ID })
+		if len(ids) <= len(l.kept) || !slices.Equal(ids[:len(l.kept)], l.kept) {
+			return fmt.Errorf("the repository has the backups %q, want %q and a new one", ids, l.kept)
+		}
+		l.kept = ids
 		return l.awaitJobs(noJobs)
 	})
 	if err != nil {
@@ -232,18 +246,32 @@ func (l *scheduleLab) expire() error {
 	return steps(l.changing(0.1), l.running("backup schedule run s"), l.settle)
 }
 
+// supersede makes a backup that counts as the month's, so that the first one expires.
+func (l *scheduleLab) supersede() error {
+	location := s3.Admin.Location(l.site.Server.Endpoint, l.url())
+	r, err := admin.OpenRepository(l.ctx, admin.RepositoryOptions{Location: location, Password: []byte(password)})
+	if err != nil {
+		return err
+	}
+	client := admin.New(admin.Config{Root: l.site.Cluster.Dir, Cluster: cluster.Name})
+	defer client.Close()
+	l.kept = l.kept[1:]
+	_, err = client.CreateBackups(l.ctx, r, []string{l.volume}, admin.CreateBackupOptions{Schedule: "s"})
+	return err
+}
+
 // appendOnly rotates to credentials that cannot delete, and back.
 func (l *scheduleLab) appendOnly() error {
 	const rotate = "backup repo set offsite --s3-credentials"
 	l.user = s3.AppendOnly
-	err := steps(l.running(rotate), l.changing(0.1), l.running("backup schedule run s"),
+	err := steps(l.running(rotate), l.supersede, l.changing(0.1), l.running("backup schedule run s"),
 		func() error { return l.awaitConditions("backup-prune-failed") },
 		l.running("backup repo set offsite --append-only"), func() error { return l.awaitConditions() },
 		l.running("backup prune --keep-last 1 --dry-run"))
 	if l.user = s3.Admin; err != nil {
 		return err
 	}
-	return steps(l.running(rotate+" --append-only=false"), l.settle, l.running("backup prune --grace 0s"), l.verify)
+	return steps(l.running(rotate+" --append-only=false --yes"), l.settle, l.running("backup prune --grace 0s"), l.verify)
 }
 
 func (l *scheduleLab) idle() error {

@@ -419,6 +419,7 @@ type BackupSchedule struct {
 	Bandwidth     uint64                 `protobuf:"varint,12,opt,name=bandwidth,proto3" json:"bandwidth,omitempty"` // bytes per second; 0: unlimited
 	Requested     uint64                 `protobuf:"varint,13,opt,name=requested,proto3" json:"requested,omitempty"` // position of the last request to run it now
 	NoVerify      bool                   `protobuf:"varint,600,opt,name=no_verify,json=noVerify,proto3" json:"no_verify,omitempty"`
+	OwnsById      bool                   `protobuf:"varint,920,opt,name=owns_by_id,json=ownsById,proto3" json:"owns_by_id,omitempty"` // its retention spares the backups of its name that record no schedule ID
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -547,6 +548,13 @@ func (x *BackupSchedule) GetRequested() uint64 {
 func (x *BackupSchedule) GetNoVerify() bool {
 	if x != nil {
 		return x.NoVerify
+	}
+	return false
+}
+
+func (x *BackupSchedule) GetOwnsById() bool {
+	if x != nil {
+		return x.OwnsById
 	}
 	return false
 }
@@ -1771,7 +1779,7 @@ const file_meta_fsm_fsmpb_backups_proto_rawDesc = "" +
 	"\x04Step\x12\x1c\n" +
 	"\trequested\x18\x01 \x01(\x04R\trequested\x12\x1c\n" +
 	"\tcompleted\x18\x02 \x01(\x04R\tcompleted\x12\x12\n" +
-	"\x04time\x18\x03 \x01(\x03R\x04time\"\xf5\x02\n" +
+	"\x04time\x18\x03 \x01(\x03R\x04time\"\x94\x03\n" +
 	"\x0eBackupSchedule\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x0e\n" +
 	"\x02id\x18\x02 \x01(\x04R\x02id\x12\x1e\n" +
@@ -1789,7 +1797,9 @@ const file_meta_fsm_fsmpb_backups_proto_rawDesc = "" +
 	"\x05group\x18\v \x01(\bR\x05group\x12\x1c\n" +
 	"\tbandwidth\x18\f \x01(\x04R\tbandwidth\x12\x1c\n" +
 	"\trequested\x18\r \x01(\x04R\trequested\x12\x1c\n" +
-	"\tno_verify\x18\xd8\x04 \x01(\bR\bnoVerify\"\xf6\x03\n" +
+	"\tno_verify\x18\xd8\x04 \x01(\bR\bnoVerify\x12\x1d\n" +
+	"\n" +
+	"owns_by_id\x18\x98\a \x01(\bR\bownsById\"\xf6\x03\n" +
 	"\rVolumeBackups\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x1e\n" +
 	"\n" +

@@ -10,6 +10,9 @@
 // Only the leader's clock matters: a job carries the time at which it was planned, and its worker
 // returns that with the result. Positions in the Raft log order results and requests to run now.
 //
+// A volume can be due again within a period: on request, after a rename, or with its group. Its
+// data may be damaged by then, so such a backup is marked as extra, and displaces no other.
+//
 // Schedules select by path and label, not by identity. A volume that is renamed within the
 // selection is backed up under its new name, and a path that has disappeared is a condition.
 //
@@ -180,7 +183,7 @@ func (s *Service) SetBackupSchedule(ctx context.Context, in *metapb.SetBackupSch
 func scheduleOut(s *fsmpb.BackupSchedule) *metapb.BackupSchedule {
 	return &metapb.BackupSchedule{Name: s.Name, Repository: s.Repository, Paths: s.Paths, Labels: s.Labels,
 		Hourly: s.Hourly, Daily: s.Daily, Weekly: s.Weekly, Monthly: s.Monthly, StartMinute: s.StartMinute, Group: s.Group, Bandwidth: s.Bandwidth,
-		NoVerify: s.NoVerify}
+		NoVerify: s.NoVerify, Id: s.Id, OwnsById: s.OwnsById}
 }
 
 // DeleteBackupSchedule removes a schedule, which stops its jobs. Its backups stay.

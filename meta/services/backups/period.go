@@ -59,6 +59,13 @@ func isDue(s *fsmpb.BackupSchedule, b *fsmpb.ScheduledBackup, volume string, now
 	return b.Volume != volume || b.Position < s.Requested || b.Error != "" || b.Damage != "", time.Time{}
 }
 
+// isCovered reports whether a volume has a backup in the present period.
+func isCovered(s *fsmpb.BackupSchedule, b *fsmpb.ScheduledBackup, now time.Time) bool {
+	last := time.Unix(b.GetTime(), 0)
+	_, end := period(s, last)
+	return b.GetPosition() != 0 && !last.After(now.Add(clockTolerance)) && now.Before(end)
+}
+
 // stepIsDue reports whether retention or a prune is needed, and has not run within an interval.
 func stepIsDue(step *fsmpb.Pruning_Step, interval time.Duration, now time.Time) bool {
 	age := now.Sub(time.Unix(step.GetTime(), 0))

@@ -68,7 +68,7 @@ func (out *survey) job(s *scheduleState, members []member) jobs.Job {
 		Run: &metapb.BackupRun{Schedule: s.Id, Position: out.position, PlannedUnix: out.now.Unix()}}
 	spec.Schedule.Paths, spec.Schedule.Labels = nil, nil
 	for _, m := range members {
-		spec.Volumes = append(spec.Volumes, &metapb.BackupOutcome{Uuid: m.uuid, Volume: m.name})
+		spec.Volumes = append(spec.Volumes, &metapb.BackupOutcome{Uuid: m.uuid, Volume: m.name, Extra: isCovered(s.BackupSchedule, m.ScheduledBackup, out.now)})
 	}
 	key, subject := hex.EncodeToString(members[0].uuid), members[0].name
 	if s.Group {

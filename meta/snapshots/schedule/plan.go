@@ -63,6 +63,12 @@ func expired(s *fsmpb.Schedule, all []*fsmpb.Snapshot) (ids [][]byte) {
 	return ids
 }
 
+// Expiring returns the snapshots of a file, given oldest first, that a schedule deletes as soon as
+// it has taken the one that is due.
+func Expiring(s *fsmpb.Schedule, all []*fsmpb.Snapshot, now time.Time) (ids [][]byte) {
+	return expired(s, append(slices.Clip(all), &fsmpb.Snapshot{Scheduled: due(s, all, now)}))
+}
+
 // freeName returns the name of a new snapshot. It has seconds only if the minute's name is in use,
 // and is empty if both are.
 func freeName(all []*fsmpb.Snapshot, now time.Time) string {
