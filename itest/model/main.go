@@ -15,6 +15,7 @@ import (
 	"pstorage/itest/model/create"
 	"pstorage/itest/model/entry"
 	"pstorage/itest/model/failover"
+	"pstorage/itest/model/former"
 	"pstorage/itest/model/identity"
 	"pstorage/itest/model/length"
 	"pstorage/itest/model/lun"
@@ -70,6 +71,8 @@ func otherModels(out io.Writer, o *search.Options) []model {
 			with(resume.RuleOf, func(rule resume.Rule) int { return tell(out, rule, search.Run(&resume.Model{Without: rule}, *o)) })},
 		{"lun", "explore a mount and an iSCSI target that use the same file; rules LUN",
 			with(lun.RuleOf, func(rule lun.Rule) int { return tell(out, rule, search.Run(&lun.Model{Without: rule}, *o)) })},
+		{"former", "explore a chunk of which only a dropped replica is left; rules Former",
+			with(former.RuleOf, func(rule former.Rule) int { return tell(out, rule, search.Run(&former.Model{Without: rule}, *o)) })},
 		{"standby", "explore a target with paths through two hosts; rules ALUA",
 			with(standby.RuleOf, func(rule standby.Rule) int { return tell(out, rule, search.Run(&standby.Model{Without: rule}, *o)) })},
 		{"overtake", "explore an NVMe host that retries a write on another path; rules NVMe",
@@ -193,6 +196,7 @@ func listRules(out io.Writer) {
 	list(out, review.Rules())
 	list(out, resume.Rules())
 	list(out, lun.Rules())
+	list(out, former.Rules())
 	list(out, standby.Rules())
 	list(out, overtake.Rules())
 	list(out, identity.Rules())
