@@ -73,7 +73,8 @@ var operations = map[string]operation{
 	"detach":      {at("detach"), at("detachVolume")},
 	"attachments": {at("/volume"), at("listAttachments")},
 
-	"recover-packed": {at("recover-packed"), at("recoverPacked")},
+	"recover-outdated": {at("recover-outdated"), at("recoverOutdated")},
+	"recover-packed":   {at("recover-packed"), at("recoverPacked")},
 
 	"claims list":  {at("claims"), at("listClaims")},
 	"claims clear": {at("clear-claims"), at("clearClaims")},
@@ -195,7 +196,7 @@ var commandLineOnly = map[counterpart]string{
 		init, join, make-mds, make-cs, configure-mds, configure-cs, list-services, restart-services, host-id, auth-node, shaman join, shaman sync,
 		disk add, disk replace, disk remove, disk detach, disk grow, host clean, unlock,
 		disk-key create, disk-key import, disk-key export, disk-key status, disk-key rotate, disk-key prune,
-		prepare-drive, advise-configuration, hwflush-check, cs-check, cs-dump, cs-recover, mds-dump, mds-recover,
+		prepare-drive, advise-configuration, hwflush-check, cs-check, cs-dump, cs-export, cs-recover, mds-dump, mds-recover,
 		discover, export-check, sign-license, version`,
 	grantsAccess: `console link, list-tokens, revoke-token, revoke-node, require-auth, encrypt-data, rotate-ca,
 		require-encryption,

@@ -138,15 +138,15 @@ var groups = []struct {
 	{"Disks", []constructor{
 		disk.Command, disk.KeyCommand, disk.UnlockCommand, disk.RequireCommand,
 		drive.PrepareDriveCommand, drive.AdviseCommand, drive.FlushCheckCommand, scrub.Command, scrub.DivergenceCommand,
-		scrub.RecoverPackedCommand, scrub.AcknowledgeLossCommand,
+		scrub.RecoverPackedCommand, scrub.RecoverOutdatedCommand, scrub.AcknowledgeLossCommand,
 	}},
 	{"Security", []constructor{
 		security.AuthNodeCommand, security.ListNodesCommand, security.RevokeNodeCommand,
 		security.MakeTokenCommand, security.ListTokensCommand, security.RevokeTokenCommand, security.APITokenCommand,
 		security.RequireAuthCommand, security.EncryptDataCommand, security.RotateCACommand, hosts.SetPasswordCommand,
 	}},
-	{"Offline inspection and recovery", []constructor{cs.CheckCommand, cs.DumpCommand, cs.RecoverCommand, mds.DumpCommand, mds.RecoverCommand,
-		mds.AcceptRecoveryCommand}},
+	{"Offline inspection and recovery", []constructor{cs.CheckCommand, cs.DumpCommand, cs.ExportCommand, cs.RecoverCommand, mds.DumpCommand,
+		mds.RecoverCommand, mds.AcceptRecoveryCommand}},
 	{"Licenses", []constructor{license.ViewCommand, license.LoadCommand, license.UpdateCommand, license.RemoveCommand, license.SignCommand}},
 }
 

@@ -126,6 +126,8 @@ func (a *attachment) execute(batch []*metapb.Command) {
 		a.startExamine(c.Id, k.Examine)
 	case *metapb.Command_Rewrite:
 		a.startRewrite(c.Id, k.Rewrite)
+	case *metapb.Command_Revive:
+		a.startRevive(c.Id, k.Revive)
 	case *metapb.Command_Pack:
 		a.startPack(c.Id, k.Pack)
 	case *metapb.Command_Merge:

@@ -212,6 +212,8 @@ var callTable = byMethod(map[string]map[string]callRow{
 		"CancelScrub":       {mayChange, idempotent, noReplay, noEvent, unchecked},
 		"ResolveDivergence": {mayChange, idempotent, noReplay, noEvent, unchecked},
 		"AcknowledgeLoss":   {mayChange, converges, storedReply, noEvent, unchecked},
+		"ListOutdated":      reads(mayLook),
+		"RecoverOutdated":   {mayChange, idempotent, noReplay, noEvent, unchecked},
 	},
 	targetpb.Targets_ServiceDesc.ServiceName: {
 		"ListTargets":      reads(mayLook),

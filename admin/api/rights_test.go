@@ -78,6 +78,7 @@ var tour = []step{
 	{"GET /snapshot-groups", everyone, 200, `"volume":"$D/w"`, ""},
 	{"DELETE /snapshot-groups/$G", writers, 204, "", ""},
 	{"POST /volumes/$C/acknowledge-loss", "A", 200, `"lost_blocks":0`, ""},
+	{"POST /volumes/$V/recover-outdated", "A", 200, `"volumes":[]`, ""},
 	{"POST /volumes/$V/recover-packed", "A", 200, `"name":"$D/v"`, ""},
 	{"POST /volumes/$C/flatten", writers, 202, `"volume":"$D/c"`, "$T"},
 	{"GET /tasks/$T", everyone, 200, `"kind":"flatten"`, ""},

@@ -31,6 +31,8 @@ func routes() []route {
 		{"POST /volumes/{volume}/acknowledge-loss", "acknowledgeLoss", clusterAdmins, 200, "Accept the loss of data", by((*caller).acknowledgeLoss)},
 		{"POST /volumes/{volume}/recover-packed", "recoverPacked", clusterAdmins, 200, "Start to recover lost blocks as they were packed",
 			by((*caller).recoverPacked)},
+		{"POST /volumes/{volume}/recover-outdated", "recoverOutdated", clusterAdmins, 200, "Continue from outdated replicas, and list what remains",
+			by((*caller).recoverOutdated)},
 		{"GET /volumes/{volume}/usage", "getVolumeUsage", viewers, 200, "Measure the exact space of a volume", byScan((*caller).getVolumeUsage)},
 		{"GET /volumes/{volume}/snapshot-usage", "listSnapshotUsage", viewers, 200, "Measure the exact space of each snapshot of a volume",
 			byScan((*caller).listSnapshotUsage)},

@@ -17,6 +17,7 @@
 //	                            in layer_files.go
 //	quarantine/F.I.N.DATE       such files of replicas that were found bad, set aside for
 //	                            inspection; drawn in replica_quarantine.go
+//	outdated/F.I.V/layer-N      such files of an outdated replica that was salvaged (revive_aside.go)
 //	unconfirmed/F.N.OFFSET.HASH an unconfirmed version of one block (unconfirmed.go), by
 //	                            file, layer and byte offset in the volume, in decimal, and SHA-256
 //
@@ -96,7 +97,7 @@
 // replaying the journal. All steps that may run out of space come before the intent, and leave
 // nothing visible. If carrying out the intent fails, the replica has failed (R8), and the intent
 // stays until the replica is prepared again or removed. Open drops the intents of replicas that a
-// replay leaves out, such as stale ones.
+// replay leaves out, such as damaged stale ones.
 //
 // # The write journal
 //
@@ -123,8 +124,9 @@
 //     of a block is its present content, and replaying all records any number of times has the
 //     same result.
 //   - Prepare stores in a replica's record the number that the journal's next record will have
-//     (since). The replay leaves out records with lower numbers, and stale replicas. So no write
-//     from before a replica was removed, demoted or prepared gets into the present one.
+//     (since). The replay leaves out records with lower numbers. So no write from before a replica
+//     was removed or prepared gets into the present one. A stale replica gets its flushed writes
+//     back unless it is damaged, because it may be salvaged (revive.go).
 //   - A replica that is being rebuilt is not in the journal, as its rebuild begins again after a
 //     crash. When it is complete (rebuild.complete), its writes go to the journal too. Its files
 //     are then synced, and only after that does it count as complete.

@@ -167,7 +167,9 @@ type replayer struct {
 func (p *replayer) wanted(r *journal.Record) bool {
 	rec, here := p.was.replicas[r.ID]
 	_, open := p.was.activity[r.ID]
-	return here && open && (rec.state == InSync || rec.state == Syncing && rec.pulled) && r.Seq >= rec.since &&
+	// A stale replica may be salvaged, and must then have the writes that it has flushed.
+	whole := rec.state == InSync || rec.state == Syncing && rec.pulled || rec.state == Stale && !rec.damaged
+	return here && open && whole && r.Seq >= rec.since &&
 		slices.Contains(rec.layers, r.Layer)
 }
 
@@ -296,7 +298,7 @@ func (p *replayer) markStale(list []redo, errs []error) error {
 	for i, err := range errs {
 		id := list[i].key.id
 		rec := p.was.replicas[id]
-		if err == nil || rec.state == Stale {
+		if err == nil || rec.state == Stale && rec.damaged {
 			continue
 		}
 		p.s.logger.Error("cannot replay the write journal to the replica", "chunk", id.String(), "error", err)

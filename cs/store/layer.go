@@ -386,6 +386,7 @@ func (s *Store) storeEmpty(l *layer, first, n, code uint32) error {
 	if !changed {
 		return nil
 	}
+	l.noteEmptied()
 	over = over || code != chunk.Absent && l.mayHaveLeftData(first, n)
 	if err := s.roomInTable(l, first, n); err != nil {
 		return err

@@ -32,8 +32,9 @@ type file struct {
 
 	mu       sync.Mutex
 	replicas map[uint32]*replica
-	dirty    []*layer // written since the last flush began or, with a journal, since the last checkpoint began
-	bypassed []*layer // with writes that bypassed the journal since the last flush began
+	bases    map[uint32]*baseOrigin // of the replicas that have been the base of a rebuild
+	dirty    []*layer               // written since the last flush began or, with a journal, since the last checkpoint began
+	bypassed []*layer               // with writes that bypassed the journal since the last flush began
 }
 
 // replica is a replica of one chunk of a file. Its fields change only with both ctl and mu held;

@@ -324,6 +324,7 @@ func (s *Store) prepared(w *preparing) {
 	if w.rec.state == Syncing {
 		r.rebuild = newRebuild(s, r.unverified != Sound)
 	}
+	r.noteBase(w.base && len(w.gone) == 0)
 	r.assign(w.rec)
 	if w.provisional { // before any request can load the layer as a durable one
 		r.layers = []*layer{s.provisionalLayer(r, w.rec.layers[0], w.file)}

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"pstorage/cs/chunk"
+	"pstorage/cs/disk"
 	"pstorage/cs/storeapi"
 )
 
@@ -114,7 +115,7 @@ func (s *Store) setLayerAside(id chunk.ID, layer uint32) error {
 	if err != nil {
 		return err
 	}
-	if err := s.makeRoomAside(size); err != nil {
+	if err := makeRoomAside(s.fs, s.dir, size); err != nil {
 		return err
 	}
 	date := time.Now().UTC().Format(quarantineDate)
@@ -133,27 +134,27 @@ func (s *Store) setLayerAside(id chunk.ID, layer uint32) error {
 }
 
 // makeRoomAside deletes the oldest files until there is room for one more.
-func (s *Store) makeRoomAside(size int64) error {
+func makeRoomAside(fsys disk.FS, dir string, size int64) error {
 	if size > maxAsideBytes {
 		return fmt.Errorf("%w: its size of %d bytes exceeds the quarantine limit of %d bytes", storeapi.ErrNoSpace, size, maxAsideBytes)
 	}
-	if err := s.fs.MkdirAll(s.dir + "/" + quarantineName); err != nil {
+	if err := fsys.MkdirAll(dir + "/" + quarantineName); err != nil {
 		return err
 	}
-	if err := s.fs.SyncDir(s.dir); err != nil {
+	if err := fsys.SyncDir(dir); err != nil {
 		return err
 	}
-	all, err := asides(s.fs, s.dir)
+	all, err := asides(fsys, dir)
 	if err != nil {
 		return err
 	}
 	total, sizes := size, make([]int64, len(all))
 	for i, a := range all {
-		sizes[i], _ = s.fs.Allocated(s.dir + "/" + a.Name)
+		sizes[i], _ = fsys.Allocated(dir + "/" + a.Name)
 		total += sizes[i]
 	}
 	for i := 0; i < len(all) && (len(all)-i >= maxAsideFiles || total > maxAsideBytes); i++ {
-		if err := s.fs.Remove(s.dir + "/" + all[i].Name); err != nil {
+		if err := fsys.Remove(dir + "/" + all[i].Name); err != nil {
 			return err
 		}
 		total -= sizes[i]

@@ -71,13 +71,13 @@ func TestWhatIsSetAsideIsBounded(t *testing.T) {
 			t.Errorf("%d files, the oldest of chunk %s", len(all), all[0].ID)
 		}
 		// The bound in bytes, with a file that takes far more than those here.
-		if err := s.makeRoomAside(maxAsideBytes); err != nil {
+		if err := makeRoomAside(s.fs, s.dir, maxAsideBytes); err != nil {
 			t.Error(err)
 		}
 		if all := setAsideNow(t, m); len(all) != 0 {
 			t.Errorf("%d files beside one that needs all the room", len(all))
 		}
-		wantErr(t, s.makeRoomAside(maxAsideBytes+1), storeapi.ErrNoSpace)
+		wantErr(t, makeRoomAside(s.fs, s.dir, maxAsideBytes+1), storeapi.ErrNoSpace)
 		must(t, s.Close())
 	})
 }

@@ -133,6 +133,7 @@ func (s *Store) unplace(r *replica) {
 	defer r.file.mu.Unlock()
 	if r.file.replicas[r.id.Index] == r {
 		delete(r.file.replicas, r.id.Index)
+		delete(r.file.bases, r.id.Index)
 	}
 	if len(r.file.replicas) == 0 { // a map never shrinks, and the file stays even if its volume was deleted
 		r.file.replicas = map[uint32]*replica{}

@@ -40,6 +40,7 @@ var bugs = []planted{
 	{rules.R6prefer, "any unverified replica becomes the source", preferred},
 	{rules.R6folder, "a chunk server's folder is believed whatever it lacks", setBack},
 	{rules.R6revert, "a chunk server goes on serving when its machine was set back with its memory", reverted(afterRevert["a new client opens the volume"])},
+	{rules.FormerMask, "an outdated replica is served as current once the others are dropped", withFilled(salvagedAfterLoss)},
 	{rules.R7prepare, "a target becomes syncing before it has prepared", overtaken}, // an assertion of the target's session finds it
 	{rules.R7bump, "nobody is bumped before the target pulls", unaware},             // no source serves it then (R2version): it never becomes whole
 	{rules.R7fresh, "a pull overwrites what the writer wrote", overtaken},

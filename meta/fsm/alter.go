@@ -12,7 +12,8 @@ func (tx *txn) alter(c *fsmpb.Alter) (*Altered, error) {
 	out := &Altered{}
 	for _, f := range c.Files {
 		n, guard := tx.guard(f)
-		losses, blocks := uint64(0), uint64(0)
+		losses, blocks, chosen := uint64(0), uint64(0), false
+		tx.durableLayers = durableLayers{}
 		for _, ch := range f.Changes {
 			o := Outcome{Key: ChunkKey{f.File, ch.Index}}
 			switch {
@@ -25,6 +26,7 @@ func (tx *txn) alter(c *fsmpb.Alter) (*Altered, error) {
 				losses += o.Chunk.Losses - o.Before.Losses
 				if o.Err == nil {
 					blocks += ch.LostBlocks
+					chosen = chosen || ch.Revived != 0 && ch.Outdated
 					LostChunks{tx}.add(o.Key, ch.LostBlocks)
 				}
 				if o.Err == nil && len(ch.Found) > 0 {
@@ -37,6 +39,9 @@ func (tx *txn) alter(c *fsmpb.Alter) (*Altered, error) {
 			out.Outcomes = append(out.Outcomes, o)
 		}
 		tx.noteLosses(f.File, n, losses, blocks)
+		if chosen { // older data has returned without a write
+			tx.raiseDataGeneration(f.File)
+		}
 	}
 	return out, nil
 }
@@ -74,6 +79,8 @@ func (tx *txn) alterChunk(k ChunkKey, old *Chunk, ch *fsmpb.Change, p Policy) (C
 	switch {
 	case len(ch.Recreated) > 0:
 		return tx.recreateLost(k, old, ch, p)
+	case ch.Revived != 0:
+		return Outdated{tx}.revive(k, old, ch, p)
 	case len(ch.Found) > 0:
 		return tx.putFound(k, old, ch, p)
 	}
@@ -87,6 +94,7 @@ func (tx *txn) alterChunk(k ChunkKey, old *Chunk, ch *fsmpb.Change, p Policy) (C
 			return old.clone(), fmt.Errorf("chunk %d.%d: %w", k.File, k.Index, err)
 		}
 	}
+	Outdated{tx}.noteDepartures(k, old, &next)
 	if ch.Lost {
 		next.Losses++
 	}

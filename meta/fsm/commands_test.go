@@ -120,7 +120,7 @@ func TestEveryFieldHasALevelThatIsChecked(t *testing.T) {
 			continue
 		}
 		for _, field := range fieldsBelow(commands.Get(i).Message(), Level) {
-			if field.FullName() == "pstorage.meta.fsm.v1.Change.outdated" { // see TestAnOutdatedLossNeedsItsLevel
+			if field.ContainingMessage().Name() == "Change" { // see TestEachFieldOfAChangeNeedsItsLevel
 				continue
 			}
 			if fieldLevel(field) > numberedLevel { // SweptBlock.bits is only set for shards, which need that level
@@ -130,11 +130,27 @@ func TestEveryFieldHasALevelThatIsChecked(t *testing.T) {
 	}
 }
 
-func TestAnOutdatedLossNeedsItsLevel(t *testing.T) {
-	for outdated, want := range map[bool]uint64{false: FirstLevel, true: OutdatedLevel} {
-		c := &fsmpb.Alter{Files: []*fsmpb.FileChanges{{}, {Changes: []*fsmpb.Change{{}, {Lost: true, Outdated: outdated}}}}}
-		if got := LevelOf(&fsmpb.Command{Command: &fsmpb.Command_Alter{Alter: c}}); got != want {
-			t.Errorf("%v needs level %d, want %d", c, got, want)
+func TestEachFieldOfAChangeNeedsItsLevel(t *testing.T) {
+	fields := (*fsmpb.Change)(nil).ProtoReflect().Descriptor().Fields()
+	for i := range fields.Len() {
+		field, change := fields.Get(i), &fsmpb.Change{}
+		if fieldLevel(field) == 0 {
+			continue
+		}
+		switch m := change.ProtoReflect(); {
+		case field.IsList():
+			list := m.Mutable(field).List()
+			list.Append(list.NewElement())
+		case field.Kind() == protoreflect.BoolKind:
+			m.Set(field, protoreflect.ValueOfBool(true))
+		case field.Kind() == protoreflect.Uint32Kind:
+			m.Set(field, protoreflect.ValueOfUint32(1))
+		default:
+			t.Fatalf("the test cannot set %s", field.FullName())
+		}
+		c := &fsmpb.Alter{Files: []*fsmpb.FileChanges{{}, {Changes: []*fsmpb.Change{{}, change}}}}
+		if got, want := LevelOf(&fsmpb.Command{Command: &fsmpb.Command_Alter{Alter: c}}), fieldLevel(field); got != want {
+			t.Errorf("%v needs level %d, want %d", change, got, want)
 		}
 	}
 }

@@ -159,14 +159,19 @@ func levelByNumbers(c *fsmpb.Command) uint64 {
 	return messageLevel(c.ProtoReflect())
 }
 
-// alterLevel checks the only numbered field of the command without reflection.
-func alterLevel(c *fsmpb.Alter) uint64 {
+// alterLevel checks the few numbered fields of the command without reflection.
+func alterLevel(c *fsmpb.Alter) (level uint64) {
 	for _, f := range c.GetFiles() {
-		if slices.ContainsFunc(f.GetChanges(), (*fsmpb.Change).GetOutdated) {
-			return OutdatedLevel
+		for _, ch := range f.GetChanges() {
+			if ch.GetRevived() != 0 || ch.GetKeptLayer() != 0 {
+				return RevivalLevel
+			}
+			if ch.GetOutdated() {
+				level = OutdatedLevel
+			}
 		}
 	}
-	return 0
+	return level
 }
 
 func messageLevel(m protoreflect.Message) (level uint64) {

@@ -248,6 +248,7 @@ func (t LostChunks) change(c *scrubpb.LossChange) {
 		LostWrites(t).addTorn(file)
 	}
 	KeptBlocks(t).change(c)
+	Outdated(t).change(c)
 	for _, r := range c.Update {
 		if t.isCurrent(r) {
 			t.put(r)

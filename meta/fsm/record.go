@@ -13,6 +13,8 @@ type Chunk struct {
 	Syncing []uint32
 	Former  []FormerMember
 	Losses  uint64 // how often unflushed writes were lost, as all replicas in sync lost power
+
+	Departures []Departure // of former and syncing members that were in sync before, in no order
 }
 
 // FormerMember is a server that was a member and may still have a stale replica. A rebuild can
@@ -33,7 +35,7 @@ func (c *Chunk) Members() []uint32 {
 }
 
 func (c *Chunk) clone() Chunk {
-	return Chunk{c.Version, slices.Clone(c.Insync), slices.Clone(c.Syncing), slices.Clone(c.Former), c.Losses}
+	return Chunk{c.Version, slices.Clone(c.Insync), slices.Clone(c.Syncing), slices.Clone(c.Former), c.Losses, slices.Clone(c.Departures)}
 }
 
 func (c *Chunk) former(server uint32) (int, bool) {
@@ -43,7 +45,8 @@ func (c *Chunk) former(server uint32) (int, bool) {
 func encodeChunk(c *Chunk) []byte {
 	out := binary.AppendUvarint(make([]byte, 0, 24), c.Version)
 	out = appendServers(out, c.Insync)
-	former := len(c.Former) > 0 || c.Losses > 0
+	losses := c.Losses > 0 || len(c.Departures) > 0
+	former := len(c.Former) > 0 || losses
 	if former || len(c.Syncing) > 0 {
 		out = appendServers(out, c.Syncing)
 	}
@@ -57,10 +60,10 @@ func encodeChunk(c *Chunk) []byte {
 			out = binary.AppendUvarint(out, v)
 		}
 	}
-	if c.Losses > 0 {
+	if losses {
 		out = binary.AppendUvarint(out, c.Losses)
 	}
-	return out
+	return appendDepartures(out, c.Departures)
 }
 
 func appendServers(out []byte, servers []uint32) []byte {
@@ -87,13 +90,13 @@ func decodeChunk(v []byte, c *Chunk) error {
 		v, err = takeServers(v, 1<<33-1, func(s uint64) { c.Former = append(c.Former, FormerMember{uint32(s >> 1), s&1 != 0}) })
 	}
 	if err == nil && len(v) > 0 {
-		if c.Losses, n = binary.Uvarint(v); n <= 0 || c.Losses == 0 {
+		if c.Losses, n = binary.Uvarint(v); n <= 0 || c.Losses == 0 && n == len(v) {
 			return fmt.Errorf("invalid loss record of a chunk: %w", ErrCorrupt)
 		}
 		v = v[n:]
 	}
-	if err == nil && len(v) > 0 {
-		err = fmt.Errorf("%d unexpected bytes after a chunk record: %w", len(v), ErrCorrupt)
+	if err == nil {
+		c.Departures, err = decodeDepartures(v, c.Departures[:0])
 	}
 	return err
 }

@@ -14,6 +14,7 @@ func (tx *txn) putFound(k ChunkKey, old *Chunk, ch *fsmpb.Change, p Policy) (Chu
 		return old.clone(), fmt.Errorf("chunk %d.%d: found at version %d: %w", k.File, k.Index, ch.FoundVersion, ErrInvalid)
 	}
 	next := old.clone()
+	next.Departures = nil // the metadata has missed changes of the chunk
 	for _, s := range old.Members() {
 		next.leave(s, false)
 	}

@@ -20,6 +20,7 @@ func (tx *txn) recreateLost(k ChunkKey, old *Chunk, ch *fsmpb.Change, p Policy) 
 		}
 	}
 	next := old.clone()
+	next.Departures = nil
 	for _, s := range slices.Concat(old.Insync, old.Syncing) {
 		next.leave(s, true)
 	}

@@ -79,6 +79,9 @@ func (tx *txn) setDivergence(c *scrubpb.SetDivergence) error {
 	if c.DataChanged {
 		tx.raiseDataGeneration(k.File)
 	}
+	if c.DataChanged || !d.Empty() {
+		Outdated{tx}.distrust(k)
+	}
 	if d.Empty() {
 		tx.delete(tx.cluster, divergenceKey(divergedPrefix, k))
 		tx.delete(tx.cluster, divergenceKey(divergedDataPrefix, k))

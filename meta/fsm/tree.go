@@ -264,6 +264,7 @@ func (tx *txn) forget(c *fsmpb.Forget) error {
 		next := old.clone()
 		if i, ok := next.former(c.Server); ok {
 			next.Former = slices.Delete(next.Former, i, i+1)
+			next.pruneDepartures()
 			tx.putChunk(k, &old, &next, tx.policy(k.File, n))
 		}
 	}

@@ -35,6 +35,8 @@ type txn struct {
 	policies    map[uint64]Policy          // of files, as far as read
 	changed     map[uint64]Counts          // not yet stored, since a batch often changes the same file several times
 	blocks      map[blockID]*Block         // read, and perhaps changed and not yet stored
+
+	durableLayers durableLayers // of the file whose chunks are being altered
 }
 
 func open(tx *bolt.Tx) *txn {

@@ -43,6 +43,8 @@ func (l *Leader) reportLosses(files []*fsmpb.FileChanges, outcomes []fsm.Outcome
 				l.reportOf(f.File, "data-lost",
 					"{has|have} lost blocks because no valid replica was left. Reads of these blocks fail until they are "+
 						"overwritten (get-attr shows their number)")
+			} else if done && c.Outdated && c.Revived != 0 {
+				l.reportOf(f.File, "data-lost", "{has|have} returned to older data in some chunks, because an administrator ran recover-outdated")
 			} else if done && c.Outdated {
 				l.reportOf(f.File, "data-lost", "may have lost even flushed writes, because the last replica of a chunk has lost its journal or is an old copy")
 			} else if done && c.Lost && !l.allDurable(f.File) {

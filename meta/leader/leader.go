@@ -198,6 +198,7 @@ func New(c Consensus, log *slog.Logger) *Leader {
 		close(l.verified)
 	}
 	l.recovery = recovery.New(l, l.sessions, log)
+	l.Watch(l.recovery.Conditions)
 	l.packing = packing.New(packHost{l}, l.recovery, l.sessions, log)
 	l.Watch(l.packing.Conditions)
 	l.scrub = scrub.New(l, l.sessions, log, l.recovery.Kick)
@@ -290,7 +291,7 @@ func (l *Leader) VerifyReplica(server uint32, k fsm.ChunkKey) { l.scrub.Ask(serv
 
 // Scrubs returns the service for scrubs and diverged blocks.
 func (l *Leader) Scrubs() scrub.Service {
-	return scrub.Service{Runs: l.scrubs, Losses: l.losses, Continue: l.recovery.ContinueWithoutAbsent, Status: Status}
+	return scrub.Service{Runs: l.scrubs, Losses: l.losses, Continue: l.recovery.ContinueWithoutAbsent, Outdated: l.recovery, Status: Status}
 }
 
 // Compared implements recovery.Leader.

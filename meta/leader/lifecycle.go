@@ -88,6 +88,9 @@ func (l *Leader) removeOne(ctx context.Context, action metapb.RemoveServersReque
 		l.log.Warn("chunk server forcibly removed", "server", r.Id, "replicas", r.Replicas, "degraded", r.Degraded, "lost", r.Lost)
 		return l.dropServer(ctx, r.Id, true)
 	}
+	if err := l.recovery.CheckRelease(r.Id); err != nil {
+		return err
+	}
 	return l.release(ctx, r.Id, false)
 }
 

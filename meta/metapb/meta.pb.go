@@ -13465,6 +13465,7 @@ type Command struct {
 	//	*Command_Rewrite
 	//	*Command_Merge
 	//	*Command_AllowFlush
+	//	*Command_Revive
 	//	*Command_Pack
 	//	*Command_PrepareLost
 	Command       isCommand_Command `protobuf_oneof:"command"`
@@ -13642,6 +13643,15 @@ func (x *Command) GetAllowFlush() *AllowFlush {
 	return nil
 }
 
+func (x *Command) GetRevive() *scrubpb.Revive {
+	if x != nil {
+		if x, ok := x.Command.(*Command_Revive); ok {
+			return x.Revive
+		}
+	}
+	return nil
+}
+
 func (x *Command) GetPack() *packpb.Order {
 	if x != nil {
 		if x, ok := x.Command.(*Command_Pack); ok {
@@ -13720,6 +13730,10 @@ type Command_AllowFlush struct {
 	AllowFlush *AllowFlush `protobuf:"bytes,750,opt,name=allow_flush,json=allowFlush,proto3,oneof"`
 }
 
+type Command_Revive struct {
+	Revive *scrubpb.Revive `protobuf:"bytes,980,opt,name=revive,proto3,oneof"`
+}
+
 type Command_Pack struct {
 	Pack *packpb.Order `protobuf:"bytes,42,opt,name=pack,proto3,oneof"`
 }
@@ -13755,6 +13769,8 @@ func (*Command_Rewrite) isCommand_Command() {}
 func (*Command_Merge) isCommand_Command() {}
 
 func (*Command_AllowFlush) isCommand_Command() {}
+
+func (*Command_Revive) isCommand_Command() {}
 
 func (*Command_Pack) isCommand_Command() {}
 
@@ -14667,6 +14683,7 @@ type Result struct {
 	SourceFailed  bool                   `protobuf:"varint,7,opt,name=source_failed,json=sourceFailed,proto3" json:"source_failed,omitempty"`
 	Examined      *scrubpb.Examined      `protobuf:"bytes,27,opt,name=examined,proto3" json:"examined,omitempty"`
 	Pack          *packpb.Outcome        `protobuf:"bytes,28,opt,name=pack,proto3" json:"pack,omitempty"`
+	Revived       *scrubpb.Revived       `protobuf:"bytes,980,opt,name=revived,proto3" json:"revived,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -14760,6 +14777,13 @@ func (x *Result) GetExamined() *scrubpb.Examined {
 func (x *Result) GetPack() *packpb.Outcome {
 	if x != nil {
 		return x.Pack
+	}
+	return nil
+}
+
+func (x *Result) GetRevived() *scrubpb.Revived {
+	if x != nil {
+		return x.Revived
 	}
 	return nil
 }
@@ -16078,7 +16102,7 @@ const file_meta_metapb_meta_proto_rawDesc = "" +
 	"\x04file\x18\x01 \x01(\x04R\x04file\x12\x14\n" +
 	"\x05index\x18\x02 \x01(\rR\x05index\x12\x18\n" +
 	"\aversion\x18\x03 \x01(\x04R\aversion\x12\x18\n" +
-	"\acorrupt\x18\x19 \x01(\bR\acorrupt\"\xab\a\n" +
+	"\acorrupt\x18\x19 \x01(\bR\acorrupt\"\xe1\a\n" +
 	"\aCommand\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x04R\x02id\x125\n" +
 	"\aprepare\x18\x02 \x01(\v2\x19.pstorage.meta.v1.PrepareH\x00R\aprepare\x12E\n" +
@@ -16095,7 +16119,8 @@ const file_meta_metapb_meta_proto_rawDesc = "" +
 	"\arewrite\x18\x1c \x01(\v2\x1a.pstorage.scrub.v1.RewriteH\x00R\arewrite\x12/\n" +
 	"\x05merge\x18( \x01(\v2\x17.pstorage.meta.v1.MergeH\x00R\x05merge\x12@\n" +
 	"\vallow_flush\x18\xee\x05 \x01(\v2\x1c.pstorage.meta.v1.AllowFlushH\x00R\n" +
-	"allowFlush\x12-\n" +
+	"allowFlush\x124\n" +
+	"\x06revive\x18\xd4\a \x01(\v2\x19.pstorage.scrub.v1.ReviveH\x00R\x06revive\x12-\n" +
 	"\x04pack\x18* \x01(\v2\x17.pstorage.pack.v1.OrderH\x00R\x04pack\x12>\n" +
 	"\fprepare_lost\x18) \x01(\v2\x19.pstorage.meta.v1.PrepareH\x00R\vprepareLostB\t\n" +
 	"\acommand\"A\n" +
@@ -16167,7 +16192,7 @@ const file_meta_metapb_meta_proto_rawDesc = "" +
 	"\x05layer\x18\x02 \x01(\rR\x05layer\x12\x12\n" +
 	"\x04into\x18\x03 \x01(\rR\x04into\x12(\n" +
 	"\x10bytes_per_second\x18\x04 \x01(\x04R\x0ebytesPerSecond\x12\x18\n" +
-	"\adiscard\x18\x05 \x01(\bR\adiscard\"\xaf\x02\n" +
+	"\adiscard\x18\x05 \x01(\bR\adiscard\"\xe6\x02\n" +
 	"\x06Result\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x04R\x02id\x12\x16\n" +
 	"\x06errors\x18\x02 \x03(\tR\x06errors\x12\x14\n" +
@@ -16178,7 +16203,8 @@ const file_meta_metapb_meta_proto_rawDesc = "" +
 	"\x0esource_corrupt\x18\x06 \x01(\bR\rsourceCorrupt\x12#\n" +
 	"\rsource_failed\x18\a \x01(\bR\fsourceFailed\x127\n" +
 	"\bexamined\x18\x1b \x01(\v2\x1b.pstorage.scrub.v1.ExaminedR\bexamined\x12-\n" +
-	"\x04pack\x18\x1c \x01(\v2\x19.pstorage.pack.v1.OutcomeR\x04pack\"t\n" +
+	"\x04pack\x18\x1c \x01(\v2\x19.pstorage.pack.v1.OutcomeR\x04pack\x125\n" +
+	"\arevived\x18\xd4\a \x01(\v2\x1a.pstorage.scrub.v1.RevivedR\arevived\"t\n" +
 	"\bProgress\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x04R\x02id\x12\x1f\n" +
 	"\vdone_blocks\x18\x02 \x01(\x04R\n" +
@@ -16480,12 +16506,14 @@ var file_meta_metapb_meta_proto_goTypes = []any{
 	(*packpb.Identity)(nil),          // 206: pstorage.pack.v1.Identity
 	(*scrubpb.Examine)(nil),          // 207: pstorage.scrub.v1.Examine
 	(*scrubpb.Rewrite)(nil),          // 208: pstorage.scrub.v1.Rewrite
-	(*packpb.Order)(nil),             // 209: pstorage.pack.v1.Order
-	(*scrubpb.Examined)(nil),         // 210: pstorage.scrub.v1.Examined
-	(*packpb.Outcome)(nil),           // 211: pstorage.pack.v1.Outcome
-	(*packpb.GetPackRequest)(nil),    // 212: pstorage.pack.v1.GetPackRequest
-	(*packpb.RecoverRequest)(nil),    // 213: pstorage.pack.v1.RecoverRequest
-	(*packpb.Located)(nil),           // 214: pstorage.pack.v1.Located
+	(*scrubpb.Revive)(nil),           // 209: pstorage.scrub.v1.Revive
+	(*packpb.Order)(nil),             // 210: pstorage.pack.v1.Order
+	(*scrubpb.Examined)(nil),         // 211: pstorage.scrub.v1.Examined
+	(*packpb.Outcome)(nil),           // 212: pstorage.pack.v1.Outcome
+	(*scrubpb.Revived)(nil),          // 213: pstorage.scrub.v1.Revived
+	(*packpb.GetPackRequest)(nil),    // 214: pstorage.pack.v1.GetPackRequest
+	(*packpb.RecoverRequest)(nil),    // 215: pstorage.pack.v1.RecoverRequest
+	(*packpb.Located)(nil),           // 216: pstorage.pack.v1.Located
 }
 var file_meta_metapb_meta_proto_depIdxs = []int32{
 	6,   // 0: pstorage.meta.v1.FileInfo.own:type_name -> pstorage.meta.v1.Attributes
@@ -16664,152 +16692,154 @@ var file_meta_metapb_meta_proto_depIdxs = []int32{
 	208, // 173: pstorage.meta.v1.Command.rewrite:type_name -> pstorage.scrub.v1.Rewrite
 	186, // 174: pstorage.meta.v1.Command.merge:type_name -> pstorage.meta.v1.Merge
 	183, // 175: pstorage.meta.v1.Command.allow_flush:type_name -> pstorage.meta.v1.AllowFlush
-	209, // 176: pstorage.meta.v1.Command.pack:type_name -> pstorage.pack.v1.Order
-	174, // 177: pstorage.meta.v1.Command.prepare_lost:type_name -> pstorage.meta.v1.Prepare
-	175, // 178: pstorage.meta.v1.Prepare.chunks:type_name -> pstorage.meta.v1.PrepareChunk
-	172, // 179: pstorage.meta.v1.BumpVersions.chunks:type_name -> pstorage.meta.v1.ChunkAt
-	172, // 180: pstorage.meta.v1.Demote.chunks:type_name -> pstorage.meta.v1.ChunkAt
-	172, // 181: pstorage.meta.v1.Remove.chunks:type_name -> pstorage.meta.v1.ChunkAt
-	172, // 182: pstorage.meta.v1.Pull.chunk:type_name -> pstorage.meta.v1.ChunkAt
-	206, // 183: pstorage.meta.v1.Pull.packs:type_name -> pstorage.pack.v1.Identity
-	172, // 184: pstorage.meta.v1.CancelPull.chunk:type_name -> pstorage.meta.v1.ChunkAt
-	172, // 185: pstorage.meta.v1.Promote.chunks:type_name -> pstorage.meta.v1.ChunkAt
-	172, // 186: pstorage.meta.v1.ClearUnverified.chunk:type_name -> pstorage.meta.v1.ChunkAt
-	172, // 187: pstorage.meta.v1.AllowFlush.lost:type_name -> pstorage.meta.v1.ChunkAt
-	172, // 188: pstorage.meta.v1.AllowFlush.intact:type_name -> pstorage.meta.v1.ChunkAt
-	172, // 189: pstorage.meta.v1.Verify.chunks:type_name -> pstorage.meta.v1.ChunkAt
-	172, // 190: pstorage.meta.v1.Mend.chunk:type_name -> pstorage.meta.v1.ChunkAt
-	210, // 191: pstorage.meta.v1.Result.examined:type_name -> pstorage.scrub.v1.Examined
-	211, // 192: pstorage.meta.v1.Result.pack:type_name -> pstorage.pack.v1.Outcome
-	16,  // 193: pstorage.meta.v1.Meta.Create:input_type -> pstorage.meta.v1.CreateRequest
-	20,  // 194: pstorage.meta.v1.Meta.Remove:input_type -> pstorage.meta.v1.RemoveRequest
-	22,  // 195: pstorage.meta.v1.Meta.List:input_type -> pstorage.meta.v1.ListRequest
-	24,  // 196: pstorage.meta.v1.Meta.Lookup:input_type -> pstorage.meta.v1.LookupRequest
-	25,  // 197: pstorage.meta.v1.Meta.SetAttributes:input_type -> pstorage.meta.v1.SetAttributesRequest
-	17,  // 198: pstorage.meta.v1.Meta.SetLabels:input_type -> pstorage.meta.v1.SetLabelsRequest
-	26,  // 199: pstorage.meta.v1.Meta.Resize:input_type -> pstorage.meta.v1.ResizeRequest
-	28,  // 200: pstorage.meta.v1.Meta.Open:input_type -> pstorage.meta.v1.OpenRequest
-	37,  // 201: pstorage.meta.v1.Meta.Renew:input_type -> pstorage.meta.v1.RenewRequest
-	40,  // 202: pstorage.meta.v1.Meta.Settled:input_type -> pstorage.meta.v1.SettledRequest
-	42,  // 203: pstorage.meta.v1.Meta.CloseFile:input_type -> pstorage.meta.v1.CloseFileRequest
-	44,  // 204: pstorage.meta.v1.Meta.SetLength:input_type -> pstorage.meta.v1.SetLengthRequest
-	45,  // 205: pstorage.meta.v1.Meta.ReadContent:input_type -> pstorage.meta.v1.ReadContentRequest
-	48,  // 206: pstorage.meta.v1.Meta.GetChunks:input_type -> pstorage.meta.v1.GetChunksRequest
-	212, // 207: pstorage.meta.v1.Meta.GetPack:input_type -> pstorage.pack.v1.GetPackRequest
-	213, // 208: pstorage.meta.v1.Meta.RecoverPacked:input_type -> pstorage.pack.v1.RecoverRequest
-	50,  // 209: pstorage.meta.v1.Meta.Allocate:input_type -> pstorage.meta.v1.AllocateRequest
-	52,  // 210: pstorage.meta.v1.Meta.Drop:input_type -> pstorage.meta.v1.DropRequest
-	54,  // 211: pstorage.meta.v1.Meta.Space:input_type -> pstorage.meta.v1.SpaceRequest
-	65,  // 212: pstorage.meta.v1.Meta.Snapshot:input_type -> pstorage.meta.v1.SnapshotRequest
-	68,  // 213: pstorage.meta.v1.Meta.ListSnapshots:input_type -> pstorage.meta.v1.ListSnapshotsRequest
-	71,  // 214: pstorage.meta.v1.Meta.DeleteSnapshot:input_type -> pstorage.meta.v1.DeleteSnapshotRequest
-	73,  // 215: pstorage.meta.v1.Meta.ProtectSnapshot:input_type -> pstorage.meta.v1.ProtectSnapshotRequest
-	75,  // 216: pstorage.meta.v1.Meta.OpenSnapshot:input_type -> pstorage.meta.v1.OpenSnapshotRequest
-	78,  // 217: pstorage.meta.v1.Meta.Clone:input_type -> pstorage.meta.v1.CloneRequest
-	78,  // 218: pstorage.meta.v1.Meta.CloneVolume:input_type -> pstorage.meta.v1.CloneRequest
-	79,  // 219: pstorage.meta.v1.Meta.SwitchSnapshot:input_type -> pstorage.meta.v1.SwitchSnapshotRequest
-	80,  // 220: pstorage.meta.v1.Meta.Flatten:input_type -> pstorage.meta.v1.FlattenRequest
-	81,  // 221: pstorage.meta.v1.Meta.Flattened:input_type -> pstorage.meta.v1.FlattenedRequest
-	83,  // 222: pstorage.meta.v1.Meta.ListPending:input_type -> pstorage.meta.v1.ListPendingRequest
-	15,  // 223: pstorage.meta.v1.Meta.SetIncoming:input_type -> pstorage.meta.v1.SetIncomingRequest
-	12,  // 224: pstorage.meta.v1.Meta.SetSchedule:input_type -> pstorage.meta.v1.SetScheduleRequest
-	14,  // 225: pstorage.meta.v1.Meta.SetQuota:input_type -> pstorage.meta.v1.SetQuotaRequest
-	88,  // 226: pstorage.meta.v1.Meta.Orders:input_type -> pstorage.meta.v1.OrdersRequest
-	90,  // 227: pstorage.meta.v1.Meta.Hold:input_type -> pstorage.meta.v1.HoldRequest
-	92,  // 228: pstorage.meta.v1.Meta.SnapshotFlushed:input_type -> pstorage.meta.v1.SnapshotFlushedRequest
-	97,  // 229: pstorage.meta.v1.Meta.Status:input_type -> pstorage.meta.v1.StatusRequest
-	137, // 230: pstorage.meta.v1.Meta.SetExport:input_type -> pstorage.meta.v1.SetExportRequest
-	138, // 231: pstorage.meta.v1.Meta.DeleteExport:input_type -> pstorage.meta.v1.DeleteExportRequest
-	146, // 232: pstorage.meta.v1.Meta.ListExports:input_type -> pstorage.meta.v1.ListExportsRequest
-	140, // 233: pstorage.meta.v1.Meta.BindNbdClient:input_type -> pstorage.meta.v1.NbdBinding
-	140, // 234: pstorage.meta.v1.Meta.UnbindNbdClient:input_type -> pstorage.meta.v1.NbdBinding
-	140, // 235: pstorage.meta.v1.Meta.UnblockNbdClient:input_type -> pstorage.meta.v1.NbdBinding
-	142, // 236: pstorage.meta.v1.Meta.ListClaims:input_type -> pstorage.meta.v1.ListClaimsRequest
-	144, // 237: pstorage.meta.v1.Meta.ClearClaims:input_type -> pstorage.meta.v1.Claims
-	148, // 238: pstorage.meta.v1.Meta.SetConfig:input_type -> pstorage.meta.v1.SetConfigRequest
-	150, // 239: pstorage.meta.v1.Meta.CreateServer:input_type -> pstorage.meta.v1.CreateServerRequest
-	111, // 240: pstorage.meta.v1.Meta.Members:input_type -> pstorage.meta.v1.MembersRequest
-	113, // 241: pstorage.meta.v1.Meta.JoinMds:input_type -> pstorage.meta.v1.JoinMdsRequest
-	115, // 242: pstorage.meta.v1.Meta.PresentMds:input_type -> pstorage.meta.v1.PresentMdsRequest
-	134, // 243: pstorage.meta.v1.Meta.RemoveMds:input_type -> pstorage.meta.v1.RemoveMdsRequest
-	118, // 244: pstorage.meta.v1.Meta.ListNodes:input_type -> pstorage.meta.v1.ListNodesRequest
-	121, // 245: pstorage.meta.v1.Meta.RevokeNode:input_type -> pstorage.meta.v1.RevokeNodeRequest
-	123, // 246: pstorage.meta.v1.Meta.CreateToken:input_type -> pstorage.meta.v1.CreateTokenRequest
-	125, // 247: pstorage.meta.v1.Meta.ListTokens:input_type -> pstorage.meta.v1.ListTokensRequest
-	128, // 248: pstorage.meta.v1.Meta.RevokeToken:input_type -> pstorage.meta.v1.RevokeTokenRequest
-	132, // 249: pstorage.meta.v1.Meta.RotateAuthority:input_type -> pstorage.meta.v1.RotateAuthorityRequest
-	130, // 250: pstorage.meta.v1.Meta.SetProtection:input_type -> pstorage.meta.v1.SetProtectionRequest
-	152, // 251: pstorage.meta.v1.Meta.RemoveServers:input_type -> pstorage.meta.v1.RemoveServersRequest
-	158, // 252: pstorage.meta.v1.ChunkServers.Attach:input_type -> pstorage.meta.v1.FromServer
-	212, // 253: pstorage.meta.v1.ChunkServers.LocatePack:input_type -> pstorage.pack.v1.GetPackRequest
-	155, // 254: pstorage.meta.v1.ChunkServers.Starting:input_type -> pstorage.meta.v1.StartingRequest
-	7,   // 255: pstorage.meta.v1.Meta.Create:output_type -> pstorage.meta.v1.FileInfo
-	21,  // 256: pstorage.meta.v1.Meta.Remove:output_type -> pstorage.meta.v1.RemoveReply
-	23,  // 257: pstorage.meta.v1.Meta.List:output_type -> pstorage.meta.v1.ListReply
-	7,   // 258: pstorage.meta.v1.Meta.Lookup:output_type -> pstorage.meta.v1.FileInfo
-	7,   // 259: pstorage.meta.v1.Meta.SetAttributes:output_type -> pstorage.meta.v1.FileInfo
-	18,  // 260: pstorage.meta.v1.Meta.SetLabels:output_type -> pstorage.meta.v1.SetLabelsReply
-	7,   // 261: pstorage.meta.v1.Meta.Resize:output_type -> pstorage.meta.v1.FileInfo
-	31,  // 262: pstorage.meta.v1.Meta.Open:output_type -> pstorage.meta.v1.OpenReply
-	39,  // 263: pstorage.meta.v1.Meta.Renew:output_type -> pstorage.meta.v1.RenewReply
-	41,  // 264: pstorage.meta.v1.Meta.Settled:output_type -> pstorage.meta.v1.SettledReply
-	43,  // 265: pstorage.meta.v1.Meta.CloseFile:output_type -> pstorage.meta.v1.CloseFileReply
-	7,   // 266: pstorage.meta.v1.Meta.SetLength:output_type -> pstorage.meta.v1.FileInfo
-	46,  // 267: pstorage.meta.v1.Meta.ReadContent:output_type -> pstorage.meta.v1.ReadContentReply
-	49,  // 268: pstorage.meta.v1.Meta.GetChunks:output_type -> pstorage.meta.v1.GetChunksReply
-	214, // 269: pstorage.meta.v1.Meta.GetPack:output_type -> pstorage.pack.v1.Located
-	7,   // 270: pstorage.meta.v1.Meta.RecoverPacked:output_type -> pstorage.meta.v1.FileInfo
-	51,  // 271: pstorage.meta.v1.Meta.Allocate:output_type -> pstorage.meta.v1.AllocateReply
-	53,  // 272: pstorage.meta.v1.Meta.Drop:output_type -> pstorage.meta.v1.DropReply
-	55,  // 273: pstorage.meta.v1.Meta.Space:output_type -> pstorage.meta.v1.SpaceReply
-	67,  // 274: pstorage.meta.v1.Meta.Snapshot:output_type -> pstorage.meta.v1.SnapshotReply
-	69,  // 275: pstorage.meta.v1.Meta.ListSnapshots:output_type -> pstorage.meta.v1.ListSnapshotsReply
-	72,  // 276: pstorage.meta.v1.Meta.DeleteSnapshot:output_type -> pstorage.meta.v1.DeleteSnapshotReply
-	74,  // 277: pstorage.meta.v1.Meta.ProtectSnapshot:output_type -> pstorage.meta.v1.ProtectSnapshotReply
-	76,  // 278: pstorage.meta.v1.Meta.OpenSnapshot:output_type -> pstorage.meta.v1.OpenSnapshotReply
-	7,   // 279: pstorage.meta.v1.Meta.Clone:output_type -> pstorage.meta.v1.FileInfo
-	7,   // 280: pstorage.meta.v1.Meta.CloneVolume:output_type -> pstorage.meta.v1.FileInfo
-	7,   // 281: pstorage.meta.v1.Meta.SwitchSnapshot:output_type -> pstorage.meta.v1.FileInfo
-	7,   // 282: pstorage.meta.v1.Meta.Flatten:output_type -> pstorage.meta.v1.FileInfo
-	82,  // 283: pstorage.meta.v1.Meta.Flattened:output_type -> pstorage.meta.v1.FlattenedReply
-	84,  // 284: pstorage.meta.v1.Meta.ListPending:output_type -> pstorage.meta.v1.ListPendingReply
-	7,   // 285: pstorage.meta.v1.Meta.SetIncoming:output_type -> pstorage.meta.v1.FileInfo
-	7,   // 286: pstorage.meta.v1.Meta.SetSchedule:output_type -> pstorage.meta.v1.FileInfo
-	7,   // 287: pstorage.meta.v1.Meta.SetQuota:output_type -> pstorage.meta.v1.FileInfo
-	89,  // 288: pstorage.meta.v1.Meta.Orders:output_type -> pstorage.meta.v1.Order
-	91,  // 289: pstorage.meta.v1.Meta.Hold:output_type -> pstorage.meta.v1.HoldReply
-	93,  // 290: pstorage.meta.v1.Meta.SnapshotFlushed:output_type -> pstorage.meta.v1.SnapshotFlushedReply
-	98,  // 291: pstorage.meta.v1.Meta.Status:output_type -> pstorage.meta.v1.StatusReply
-	136, // 292: pstorage.meta.v1.Meta.SetExport:output_type -> pstorage.meta.v1.Export
-	139, // 293: pstorage.meta.v1.Meta.DeleteExport:output_type -> pstorage.meta.v1.DeleteExportReply
-	147, // 294: pstorage.meta.v1.Meta.ListExports:output_type -> pstorage.meta.v1.ListExportsReply
-	141, // 295: pstorage.meta.v1.Meta.BindNbdClient:output_type -> pstorage.meta.v1.BindNbdClientReply
-	145, // 296: pstorage.meta.v1.Meta.UnbindNbdClient:output_type -> pstorage.meta.v1.UnbindNbdClientReply
-	145, // 297: pstorage.meta.v1.Meta.UnblockNbdClient:output_type -> pstorage.meta.v1.UnbindNbdClientReply
-	144, // 298: pstorage.meta.v1.Meta.ListClaims:output_type -> pstorage.meta.v1.Claims
-	145, // 299: pstorage.meta.v1.Meta.ClearClaims:output_type -> pstorage.meta.v1.UnbindNbdClientReply
-	149, // 300: pstorage.meta.v1.Meta.SetConfig:output_type -> pstorage.meta.v1.SetConfigReply
-	151, // 301: pstorage.meta.v1.Meta.CreateServer:output_type -> pstorage.meta.v1.CreateServerReply
-	112, // 302: pstorage.meta.v1.Meta.Members:output_type -> pstorage.meta.v1.MembersReply
-	114, // 303: pstorage.meta.v1.Meta.JoinMds:output_type -> pstorage.meta.v1.JoinMdsReply
-	117, // 304: pstorage.meta.v1.Meta.PresentMds:output_type -> pstorage.meta.v1.PresentMdsReply
-	135, // 305: pstorage.meta.v1.Meta.RemoveMds:output_type -> pstorage.meta.v1.RemoveMdsReply
-	119, // 306: pstorage.meta.v1.Meta.ListNodes:output_type -> pstorage.meta.v1.ListNodesReply
-	122, // 307: pstorage.meta.v1.Meta.RevokeNode:output_type -> pstorage.meta.v1.RevokeNodeReply
-	124, // 308: pstorage.meta.v1.Meta.CreateToken:output_type -> pstorage.meta.v1.CreateTokenReply
-	126, // 309: pstorage.meta.v1.Meta.ListTokens:output_type -> pstorage.meta.v1.ListTokensReply
-	129, // 310: pstorage.meta.v1.Meta.RevokeToken:output_type -> pstorage.meta.v1.RevokeTokenReply
-	133, // 311: pstorage.meta.v1.Meta.RotateAuthority:output_type -> pstorage.meta.v1.RotateAuthorityReply
-	131, // 312: pstorage.meta.v1.Meta.SetProtection:output_type -> pstorage.meta.v1.SetProtectionReply
-	153, // 313: pstorage.meta.v1.Meta.RemoveServers:output_type -> pstorage.meta.v1.RemoveServersReply
-	168, // 314: pstorage.meta.v1.ChunkServers.Attach:output_type -> pstorage.meta.v1.ToServer
-	214, // 315: pstorage.meta.v1.ChunkServers.LocatePack:output_type -> pstorage.pack.v1.Located
-	156, // 316: pstorage.meta.v1.ChunkServers.Starting:output_type -> pstorage.meta.v1.StartingReply
-	255, // [255:317] is the sub-list for method output_type
-	193, // [193:255] is the sub-list for method input_type
-	193, // [193:193] is the sub-list for extension type_name
-	193, // [193:193] is the sub-list for extension extendee
-	0,   // [0:193] is the sub-list for field type_name
+	209, // 176: pstorage.meta.v1.Command.revive:type_name -> pstorage.scrub.v1.Revive
+	210, // 177: pstorage.meta.v1.Command.pack:type_name -> pstorage.pack.v1.Order
+	174, // 178: pstorage.meta.v1.Command.prepare_lost:type_name -> pstorage.meta.v1.Prepare
+	175, // 179: pstorage.meta.v1.Prepare.chunks:type_name -> pstorage.meta.v1.PrepareChunk
+	172, // 180: pstorage.meta.v1.BumpVersions.chunks:type_name -> pstorage.meta.v1.ChunkAt
+	172, // 181: pstorage.meta.v1.Demote.chunks:type_name -> pstorage.meta.v1.ChunkAt
+	172, // 182: pstorage.meta.v1.Remove.chunks:type_name -> pstorage.meta.v1.ChunkAt
+	172, // 183: pstorage.meta.v1.Pull.chunk:type_name -> pstorage.meta.v1.ChunkAt
+	206, // 184: pstorage.meta.v1.Pull.packs:type_name -> pstorage.pack.v1.Identity
+	172, // 185: pstorage.meta.v1.CancelPull.chunk:type_name -> pstorage.meta.v1.ChunkAt
+	172, // 186: pstorage.meta.v1.Promote.chunks:type_name -> pstorage.meta.v1.ChunkAt
+	172, // 187: pstorage.meta.v1.ClearUnverified.chunk:type_name -> pstorage.meta.v1.ChunkAt
+	172, // 188: pstorage.meta.v1.AllowFlush.lost:type_name -> pstorage.meta.v1.ChunkAt
+	172, // 189: pstorage.meta.v1.AllowFlush.intact:type_name -> pstorage.meta.v1.ChunkAt
+	172, // 190: pstorage.meta.v1.Verify.chunks:type_name -> pstorage.meta.v1.ChunkAt
+	172, // 191: pstorage.meta.v1.Mend.chunk:type_name -> pstorage.meta.v1.ChunkAt
+	211, // 192: pstorage.meta.v1.Result.examined:type_name -> pstorage.scrub.v1.Examined
+	212, // 193: pstorage.meta.v1.Result.pack:type_name -> pstorage.pack.v1.Outcome
+	213, // 194: pstorage.meta.v1.Result.revived:type_name -> pstorage.scrub.v1.Revived
+	16,  // 195: pstorage.meta.v1.Meta.Create:input_type -> pstorage.meta.v1.CreateRequest
+	20,  // 196: pstorage.meta.v1.Meta.Remove:input_type -> pstorage.meta.v1.RemoveRequest
+	22,  // 197: pstorage.meta.v1.Meta.List:input_type -> pstorage.meta.v1.ListRequest
+	24,  // 198: pstorage.meta.v1.Meta.Lookup:input_type -> pstorage.meta.v1.LookupRequest
+	25,  // 199: pstorage.meta.v1.Meta.SetAttributes:input_type -> pstorage.meta.v1.SetAttributesRequest
+	17,  // 200: pstorage.meta.v1.Meta.SetLabels:input_type -> pstorage.meta.v1.SetLabelsRequest
+	26,  // 201: pstorage.meta.v1.Meta.Resize:input_type -> pstorage.meta.v1.ResizeRequest
+	28,  // 202: pstorage.meta.v1.Meta.Open:input_type -> pstorage.meta.v1.OpenRequest
+	37,  // 203: pstorage.meta.v1.Meta.Renew:input_type -> pstorage.meta.v1.RenewRequest
+	40,  // 204: pstorage.meta.v1.Meta.Settled:input_type -> pstorage.meta.v1.SettledRequest
+	42,  // 205: pstorage.meta.v1.Meta.CloseFile:input_type -> pstorage.meta.v1.CloseFileRequest
+	44,  // 206: pstorage.meta.v1.Meta.SetLength:input_type -> pstorage.meta.v1.SetLengthRequest
+	45,  // 207: pstorage.meta.v1.Meta.ReadContent:input_type -> pstorage.meta.v1.ReadContentRequest
+	48,  // 208: pstorage.meta.v1.Meta.GetChunks:input_type -> pstorage.meta.v1.GetChunksRequest
+	214, // 209: pstorage.meta.v1.Meta.GetPack:input_type -> pstorage.pack.v1.GetPackRequest
+	215, // 210: pstorage.meta.v1.Meta.RecoverPacked:input_type -> pstorage.pack.v1.RecoverRequest
+	50,  // 211: pstorage.meta.v1.Meta.Allocate:input_type -> pstorage.meta.v1.AllocateRequest
+	52,  // 212: pstorage.meta.v1.Meta.Drop:input_type -> pstorage.meta.v1.DropRequest
+	54,  // 213: pstorage.meta.v1.Meta.Space:input_type -> pstorage.meta.v1.SpaceRequest
+	65,  // 214: pstorage.meta.v1.Meta.Snapshot:input_type -> pstorage.meta.v1.SnapshotRequest
+	68,  // 215: pstorage.meta.v1.Meta.ListSnapshots:input_type -> pstorage.meta.v1.ListSnapshotsRequest
+	71,  // 216: pstorage.meta.v1.Meta.DeleteSnapshot:input_type -> pstorage.meta.v1.DeleteSnapshotRequest
+	73,  // 217: pstorage.meta.v1.Meta.ProtectSnapshot:input_type -> pstorage.meta.v1.ProtectSnapshotRequest
+	75,  // 218: pstorage.meta.v1.Meta.OpenSnapshot:input_type -> pstorage.meta.v1.OpenSnapshotRequest
+	78,  // 219: pstorage.meta.v1.Meta.Clone:input_type -> pstorage.meta.v1.CloneRequest
+	78,  // 220: pstorage.meta.v1.Meta.CloneVolume:input_type -> pstorage.meta.v1.CloneRequest
+	79,  // 221: pstorage.meta.v1.Meta.SwitchSnapshot:input_type -> pstorage.meta.v1.SwitchSnapshotRequest
+	80,  // 222: pstorage.meta.v1.Meta.Flatten:input_type -> pstorage.meta.v1.FlattenRequest
+	81,  // 223: pstorage.meta.v1.Meta.Flattened:input_type -> pstorage.meta.v1.FlattenedRequest
+	83,  // 224: pstorage.meta.v1.Meta.ListPending:input_type -> pstorage.meta.v1.ListPendingRequest
+	15,  // 225: pstorage.meta.v1.Meta.SetIncoming:input_type -> pstorage.meta.v1.SetIncomingRequest
+	12,  // 226: pstorage.meta.v1.Meta.SetSchedule:input_type -> pstorage.meta.v1.SetScheduleRequest
+	14,  // 227: pstorage.meta.v1.Meta.SetQuota:input_type -> pstorage.meta.v1.SetQuotaRequest
+	88,  // 228: pstorage.meta.v1.Meta.Orders:input_type -> pstorage.meta.v1.OrdersRequest
+	90,  // 229: pstorage.meta.v1.Meta.Hold:input_type -> pstorage.meta.v1.HoldRequest
+	92,  // 230: pstorage.meta.v1.Meta.SnapshotFlushed:input_type -> pstorage.meta.v1.SnapshotFlushedRequest
+	97,  // 231: pstorage.meta.v1.Meta.Status:input_type -> pstorage.meta.v1.StatusRequest
+	137, // 232: pstorage.meta.v1.Meta.SetExport:input_type -> pstorage.meta.v1.SetExportRequest
+	138, // 233: pstorage.meta.v1.Meta.DeleteExport:input_type -> pstorage.meta.v1.DeleteExportRequest
+	146, // 234: pstorage.meta.v1.Meta.ListExports:input_type -> pstorage.meta.v1.ListExportsRequest
+	140, // 235: pstorage.meta.v1.Meta.BindNbdClient:input_type -> pstorage.meta.v1.NbdBinding
+	140, // 236: pstorage.meta.v1.Meta.UnbindNbdClient:input_type -> pstorage.meta.v1.NbdBinding
+	140, // 237: pstorage.meta.v1.Meta.UnblockNbdClient:input_type -> pstorage.meta.v1.NbdBinding
+	142, // 238: pstorage.meta.v1.Meta.ListClaims:input_type -> pstorage.meta.v1.ListClaimsRequest
+	144, // 239: pstorage.meta.v1.Meta.ClearClaims:input_type -> pstorage.meta.v1.Claims
+	148, // 240: pstorage.meta.v1.Meta.SetConfig:input_type -> pstorage.meta.v1.SetConfigRequest
+	150, // 241: pstorage.meta.v1.Meta.CreateServer:input_type -> pstorage.meta.v1.CreateServerRequest
+	111, // 242: pstorage.meta.v1.Meta.Members:input_type -> pstorage.meta.v1.MembersRequest
+	113, // 243: pstorage.meta.v1.Meta.JoinMds:input_type -> pstorage.meta.v1.JoinMdsRequest
+	115, // 244: pstorage.meta.v1.Meta.PresentMds:input_type -> pstorage.meta.v1.PresentMdsRequest
+	134, // 245: pstorage.meta.v1.Meta.RemoveMds:input_type -> pstorage.meta.v1.RemoveMdsRequest
+	118, // 246: pstorage.meta.v1.Meta.ListNodes:input_type -> pstorage.meta.v1.ListNodesRequest
+	121, // 247: pstorage.meta.v1.Meta.RevokeNode:input_type -> pstorage.meta.v1.RevokeNodeRequest
+	123, // 248: pstorage.meta.v1.Meta.CreateToken:input_type -> pstorage.meta.v1.CreateTokenRequest
+	125, // 249: pstorage.meta.v1.Meta.ListTokens:input_type -> pstorage.meta.v1.ListTokensRequest
+	128, // 250: pstorage.meta.v1.Meta.RevokeToken:input_type -> pstorage.meta.v1.RevokeTokenRequest
+	132, // 251: pstorage.meta.v1.Meta.RotateAuthority:input_type -> pstorage.meta.v1.RotateAuthorityRequest
+	130, // 252: pstorage.meta.v1.Meta.SetProtection:input_type -> pstorage.meta.v1.SetProtectionRequest
+	152, // 253: pstorage.meta.v1.Meta.RemoveServers:input_type -> pstorage.meta.v1.RemoveServersRequest
+	158, // 254: pstorage.meta.v1.ChunkServers.Attach:input_type -> pstorage.meta.v1.FromServer
+	214, // 255: pstorage.meta.v1.ChunkServers.LocatePack:input_type -> pstorage.pack.v1.GetPackRequest
+	155, // 256: pstorage.meta.v1.ChunkServers.Starting:input_type -> pstorage.meta.v1.StartingRequest
+	7,   // 257: pstorage.meta.v1.Meta.Create:output_type -> pstorage.meta.v1.FileInfo
+	21,  // 258: pstorage.meta.v1.Meta.Remove:output_type -> pstorage.meta.v1.RemoveReply
+	23,  // 259: pstorage.meta.v1.Meta.List:output_type -> pstorage.meta.v1.ListReply
+	7,   // 260: pstorage.meta.v1.Meta.Lookup:output_type -> pstorage.meta.v1.FileInfo
+	7,   // 261: pstorage.meta.v1.Meta.SetAttributes:output_type -> pstorage.meta.v1.FileInfo
+	18,  // 262: pstorage.meta.v1.Meta.SetLabels:output_type -> pstorage.meta.v1.SetLabelsReply
+	7,   // 263: pstorage.meta.v1.Meta.Resize:output_type -> pstorage.meta.v1.FileInfo
+	31,  // 264: pstorage.meta.v1.Meta.Open:output_type -> pstorage.meta.v1.OpenReply
+	39,  // 265: pstorage.meta.v1.Meta.Renew:output_type -> pstorage.meta.v1.RenewReply
+	41,  // 266: pstorage.meta.v1.Meta.Settled:output_type -> pstorage.meta.v1.SettledReply
+	43,  // 267: pstorage.meta.v1.Meta.CloseFile:output_type -> pstorage.meta.v1.CloseFileReply
+	7,   // 268: pstorage.meta.v1.Meta.SetLength:output_type -> pstorage.meta.v1.FileInfo
+	46,  // 269: pstorage.meta.v1.Meta.ReadContent:output_type -> pstorage.meta.v1.ReadContentReply
+	49,  // 270: pstorage.meta.v1.Meta.GetChunks:output_type -> pstorage.meta.v1.GetChunksReply
+	216, // 271: pstorage.meta.v1.Meta.GetPack:output_type -> pstorage.pack.v1.Located
+	7,   // 272: pstorage.meta.v1.Meta.RecoverPacked:output_type -> pstorage.meta.v1.FileInfo
+	51,  // 273: pstorage.meta.v1.Meta.Allocate:output_type -> pstorage.meta.v1.AllocateReply
+	53,  // 274: pstorage.meta.v1.Meta.Drop:output_type -> pstorage.meta.v1.DropReply
+	55,  // 275: pstorage.meta.v1.Meta.Space:output_type -> pstorage.meta.v1.SpaceReply
+	67,  // 276: pstorage.meta.v1.Meta.Snapshot:output_type -> pstorage.meta.v1.SnapshotReply
+	69,  // 277: pstorage.meta.v1.Meta.ListSnapshots:output_type -> pstorage.meta.v1.ListSnapshotsReply
+	72,  // 278: pstorage.meta.v1.Meta.DeleteSnapshot:output_type -> pstorage.meta.v1.DeleteSnapshotReply
+	74,  // 279: pstorage.meta.v1.Meta.ProtectSnapshot:output_type -> pstorage.meta.v1.ProtectSnapshotReply
+	76,  // 280: pstorage.meta.v1.Meta.OpenSnapshot:output_type -> pstorage.meta.v1.OpenSnapshotReply
+	7,   // 281: pstorage.meta.v1.Meta.Clone:output_type -> pstorage.meta.v1.FileInfo
+	7,   // 282: pstorage.meta.v1.Meta.CloneVolume:output_type -> pstorage.meta.v1.FileInfo
+	7,   // 283: pstorage.meta.v1.Meta.SwitchSnapshot:output_type -> pstorage.meta.v1.FileInfo
+	7,   // 284: pstorage.meta.v1.Meta.Flatten:output_type -> pstorage.meta.v1.FileInfo
+	82,  // 285: pstorage.meta.v1.Meta.Flattened:output_type -> pstorage.meta.v1.FlattenedReply
+	84,  // 286: pstorage.meta.v1.Meta.ListPending:output_type -> pstorage.meta.v1.ListPendingReply
+	7,   // 287: pstorage.meta.v1.Meta.SetIncoming:output_type -> pstorage.meta.v1.FileInfo
+	7,   // 288: pstorage.meta.v1.Meta.SetSchedule:output_type -> pstorage.meta.v1.FileInfo
+	7,   // 289: pstorage.meta.v1.Meta.SetQuota:output_type -> pstorage.meta.v1.FileInfo
+	89,  // 290: pstorage.meta.v1.Meta.Orders:output_type -> pstorage.meta.v1.Order
+	91,  // 291: pstorage.meta.v1.Meta.Hold:output_type -> pstorage.meta.v1.HoldReply
+	93,  // 292: pstorage.meta.v1.Meta.SnapshotFlushed:output_type -> pstorage.meta.v1.SnapshotFlushedReply
+	98,  // 293: pstorage.meta.v1.Meta.Status:output_type -> pstorage.meta.v1.StatusReply
+	136, // 294: pstorage.meta.v1.Meta.SetExport:output_type -> pstorage.meta.v1.Export
+	139, // 295: pstorage.meta.v1.Meta.DeleteExport:output_type -> pstorage.meta.v1.DeleteExportReply
+	147, // 296: pstorage.meta.v1.Meta.ListExports:output_type -> pstorage.meta.v1.ListExportsReply
+	141, // 297: pstorage.meta.v1.Meta.BindNbdClient:output_type -> pstorage.meta.v1.BindNbdClientReply
+	145, // 298: pstorage.meta.v1.Meta.UnbindNbdClient:output_type -> pstorage.meta.v1.UnbindNbdClientReply
+	145, // 299: pstorage.meta.v1.Meta.UnblockNbdClient:output_type -> pstorage.meta.v1.UnbindNbdClientReply
+	144, // 300: pstorage.meta.v1.Meta.ListClaims:output_type -> pstorage.meta.v1.Claims
+	145, // 301: pstorage.meta.v1.Meta.ClearClaims:output_type -> pstorage.meta.v1.UnbindNbdClientReply
+	149, // 302: pstorage.meta.v1.Meta.SetConfig:output_type -> pstorage.meta.v1.SetConfigReply
+	151, // 303: pstorage.meta.v1.Meta.CreateServer:output_type -> pstorage.meta.v1.CreateServerReply
+	112, // 304: pstorage.meta.v1.Meta.Members:output_type -> pstorage.meta.v1.MembersReply
+	114, // 305: pstorage.meta.v1.Meta.JoinMds:output_type -> pstorage.meta.v1.JoinMdsReply
+	117, // 306: pstorage.meta.v1.Meta.PresentMds:output_type -> pstorage.meta.v1.PresentMdsReply
+	135, // 307: pstorage.meta.v1.Meta.RemoveMds:output_type -> pstorage.meta.v1.RemoveMdsReply
+	119, // 308: pstorage.meta.v1.Meta.ListNodes:output_type -> pstorage.meta.v1.ListNodesReply
+	122, // 309: pstorage.meta.v1.Meta.RevokeNode:output_type -> pstorage.meta.v1.RevokeNodeReply
+	124, // 310: pstorage.meta.v1.Meta.CreateToken:output_type -> pstorage.meta.v1.CreateTokenReply
+	126, // 311: pstorage.meta.v1.Meta.ListTokens:output_type -> pstorage.meta.v1.ListTokensReply
+	129, // 312: pstorage.meta.v1.Meta.RevokeToken:output_type -> pstorage.meta.v1.RevokeTokenReply
+	133, // 313: pstorage.meta.v1.Meta.RotateAuthority:output_type -> pstorage.meta.v1.RotateAuthorityReply
+	131, // 314: pstorage.meta.v1.Meta.SetProtection:output_type -> pstorage.meta.v1.SetProtectionReply
+	153, // 315: pstorage.meta.v1.Meta.RemoveServers:output_type -> pstorage.meta.v1.RemoveServersReply
+	168, // 316: pstorage.meta.v1.ChunkServers.Attach:output_type -> pstorage.meta.v1.ToServer
+	216, // 317: pstorage.meta.v1.ChunkServers.LocatePack:output_type -> pstorage.pack.v1.Located
+	156, // 318: pstorage.meta.v1.ChunkServers.Starting:output_type -> pstorage.meta.v1.StartingReply
+	257, // [257:319] is the sub-list for method output_type
+	195, // [195:257] is the sub-list for method input_type
+	195, // [195:195] is the sub-list for extension type_name
+	195, // [195:195] is the sub-list for extension extendee
+	0,   // [0:195] is the sub-list for field type_name
 }
 
 func init() { file_meta_metapb_meta_proto_init() }
@@ -16860,6 +16890,7 @@ func file_meta_metapb_meta_proto_init() {
 		(*Command_Rewrite)(nil),
 		(*Command_Merge)(nil),
 		(*Command_AllowFlush)(nil),
+		(*Command_Revive)(nil),
 		(*Command_Pack)(nil),
 		(*Command_PrepareLost)(nil),
 	}

@@ -61,6 +61,9 @@ func (s *process) answer(p *pipe, c *metapb.Command) {
 		r.Errors, r.Left = []string{""}, 1
 	} else {
 		r.Errors = s.do(c)
+		if m := c.GetRevive(); m != nil {
+			r.Revived = s.revive(m)
+		}
 		if m := c.GetExamine(); m != nil { // all replicas are equal
 			r.Examined = &scrubpb.Examined{Digests: make([][]byte, len(m.Ranges))}
 		}

@@ -85,6 +85,8 @@ var (
 	Jentry       = define("Jentry")       // a start reads the journal's entries before it takes a replica for clean
 	Jcreate      = define("Jcreate")      // nothing relies on the sync of a file that is still marked as provisional
 
+	FormerMask = define("FormerMask") // a salvaged replica shows lost blocks in the layers that it lacks writes of
+
 	// The rules of packs (R24), and those that came with them.
 
 	PackClean    = define("PackClean")    // only a clean replica is sealed

@@ -124,6 +124,58 @@ func (Content_Kind) EnumDescriptor() ([]byte, []int) {
 	return file_meta_scrubpb_scrub_proto_rawDescGZIP(), []int{8, 0}
 }
 
+type Revive_Step int32
+
+const (
+	Revive_SALVAGE  Revive_Step = 0 // make it in sync with its complete layers, and with lost blocks above them
+	Revive_CONTINUE Revive_Step = 1 // make it in sync as it is, but unverified and outdated
+	Revive_RESTORE  Revive_Step = 2 // replace the lost blocks of a salvaged replica by the outdated ones, and then discard those
+	Revive_DISCARD  Revive_Step = 3 // delete the layers that a salvage has set aside
+)
+
+// Enum value maps for Revive_Step.
+var (
+	Revive_Step_name = map[int32]string{
+		0: "SALVAGE",
+		1: "CONTINUE",
+		2: "RESTORE",
+		3: "DISCARD",
+	}
+	Revive_Step_value = map[string]int32{
+		"SALVAGE":  0,
+		"CONTINUE": 1,
+		"RESTORE":  2,
+		"DISCARD":  3,
+	}
+)
+
+func (x Revive_Step) Enum() *Revive_Step {
+	p := new(Revive_Step)
+	*p = x
+	return p
+}
+
+func (x Revive_Step) String() string {
+	return protoimpl.X.EnumStringOf(x.Descriptor(), protoreflect.EnumNumber(x))
+}
+
+func (Revive_Step) Descriptor() protoreflect.EnumDescriptor {
+	return file_meta_scrubpb_scrub_proto_enumTypes[2].Descriptor()
+}
+
+func (Revive_Step) Type() protoreflect.EnumType {
+	return &file_meta_scrubpb_scrub_proto_enumTypes[2]
+}
+
+func (x Revive_Step) Number() protoreflect.EnumNumber {
+	return protoreflect.EnumNumber(x)
+}
+
+// Deprecated: Use Revive_Step.Descriptor instead.
+func (Revive_Step) EnumDescriptor() ([]byte, []int) {
+	return file_meta_scrubpb_scrub_proto_rawDescGZIP(), []int{15, 0}
+}
+
 type Examine_Mode int32
 
 const (
@@ -160,11 +212,11 @@ func (x Examine_Mode) String() string {
 }
 
 func (Examine_Mode) Descriptor() protoreflect.EnumDescriptor {
-	return file_meta_scrubpb_scrub_proto_enumTypes[2].Descriptor()
+	return file_meta_scrubpb_scrub_proto_enumTypes[3].Descriptor()
 }
 
 func (Examine_Mode) Type() protoreflect.EnumType {
-	return &file_meta_scrubpb_scrub_proto_enumTypes[2]
+	return &file_meta_scrubpb_scrub_proto_enumTypes[3]
 }
 
 func (x Examine_Mode) Number() protoreflect.EnumNumber {
@@ -173,13 +225,14 @@ func (x Examine_Mode) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use Examine_Mode.Descriptor instead.
 func (Examine_Mode) EnumDescriptor() ([]byte, []int) {
-	return file_meta_scrubpb_scrub_proto_rawDescGZIP(), []int{16, 0}
+	return file_meta_scrubpb_scrub_proto_rawDescGZIP(), []int{21, 0}
 }
 
 type Selection struct {
 	state           protoimpl.MessageState `protogen:"open.v1"`
 	Path            string                 `protobuf:"bytes,1,opt,name=path,proto3" json:"path,omitempty"`
 	ContinueCrashed bool                   `protobuf:"varint,880,opt,name=continue_crashed,json=continueCrashed,proto3" json:"continue_crashed,omitempty"` // for AcknowledgeLoss: crashed chunks stop waiting for servers that are down
+	Force           bool                   `protobuf:"varint,980,opt,name=force,proto3" json:"force,omitempty"`                                            // for RecoverOutdated: even if a volume is in use
 	unknownFields   protoimpl.UnknownFields
 	sizeCache       protoimpl.SizeCache
 }
@@ -224,6 +277,13 @@ func (x *Selection) GetPath() string {
 func (x *Selection) GetContinueCrashed() bool {
 	if x != nil {
 		return x.ContinueCrashed
+	}
+	return false
+}
+
+func (x *Selection) GetForce() bool {
+	if x != nil {
+		return x.Force
 	}
 	return false
 }
@@ -989,6 +1049,420 @@ func (x *LostChunk) GetPacks() []uint64 {
 	return nil
 }
 
+type OutdatedVolumes struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Volumes       []*OutdatedVolume      `protobuf:"bytes,1,rep,name=volumes,proto3" json:"volumes,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *OutdatedVolumes) Reset() {
+	*x = OutdatedVolumes{}
+	mi := &file_meta_scrubpb_scrub_proto_msgTypes[12]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *OutdatedVolumes) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*OutdatedVolumes) ProtoMessage() {}
+
+func (x *OutdatedVolumes) ProtoReflect() protoreflect.Message {
+	mi := &file_meta_scrubpb_scrub_proto_msgTypes[12]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use OutdatedVolumes.ProtoReflect.Descriptor instead.
+func (*OutdatedVolumes) Descriptor() ([]byte, []int) {
+	return file_meta_scrubpb_scrub_proto_rawDescGZIP(), []int{12}
+}
+
+func (x *OutdatedVolumes) GetVolumes() []*OutdatedVolume {
+	if x != nil {
+		return x.Volumes
+	}
+	return nil
+}
+
+type OutdatedVolume struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Path          string                 `protobuf:"bytes,1,opt,name=path,proto3" json:"path,omitempty"`
+	Files         []uint64               `protobuf:"varint,2,rep,packed,name=files,proto3" json:"files,omitempty"`
+	Chunks        uint64                 `protobuf:"varint,3,opt,name=chunks,proto3" json:"chunks,omitempty"`          // that wait for the administrator's choice, and can be recovered now
+	Restoring     uint64                 `protobuf:"varint,4,opt,name=restoring,proto3" json:"restoring,omitempty"`    // that are being recovered
+	Blocked       uint64                 `protobuf:"varint,5,opt,name=blocked,proto3" json:"blocked,omitempty"`        // that cannot be recovered now
+	Obstacle      string                 `protobuf:"bytes,6,opt,name=obstacle,proto3" json:"obstacle,omitempty"`       // of one of the blocked or restoring chunks
+	Servers       []uint32               `protobuf:"varint,7,rep,packed,name=servers,proto3" json:"servers,omitempty"` // with the outdated replicas
+	Members       []uint32               `protobuf:"varint,8,rep,packed,name=members,proto3" json:"members,omitempty"` // that are down, and have newer data
+	Complete      []string               `protobuf:"bytes,9,rep,name=complete,proto3" json:"complete,omitempty"`       // the snapshots that the replicas hold completely, oldest first
+	Outdated      []string               `protobuf:"bytes,10,rep,name=outdated,proto3" json:"outdated,omitempty"`      // the others
+	Current       bool                   `protobuf:"varint,11,opt,name=current,proto3" json:"current,omitempty"`       // the replicas have missed no write
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *OutdatedVolume) Reset() {
+	*x = OutdatedVolume{}
+	mi := &file_meta_scrubpb_scrub_proto_msgTypes[13]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *OutdatedVolume) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*OutdatedVolume) ProtoMessage() {}
+
+func (x *OutdatedVolume) ProtoReflect() protoreflect.Message {
+	mi := &file_meta_scrubpb_scrub_proto_msgTypes[13]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use OutdatedVolume.ProtoReflect.Descriptor instead.
+func (*OutdatedVolume) Descriptor() ([]byte, []int) {
+	return file_meta_scrubpb_scrub_proto_rawDescGZIP(), []int{13}
+}
+
+func (x *OutdatedVolume) GetPath() string {
+	if x != nil {
+		return x.Path
+	}
+	return ""
+}
+
+func (x *OutdatedVolume) GetFiles() []uint64 {
+	if x != nil {
+		return x.Files
+	}
+	return nil
+}
+
+func (x *OutdatedVolume) GetChunks() uint64 {
+	if x != nil {
+		return x.Chunks
+	}
+	return 0
+}
+
+func (x *OutdatedVolume) GetRestoring() uint64 {
+	if x != nil {
+		return x.Restoring
+	}
+	return 0
+}
+
+func (x *OutdatedVolume) GetBlocked() uint64 {
+	if x != nil {
+		return x.Blocked
+	}
+	return 0
+}
+
+func (x *OutdatedVolume) GetObstacle() string {
+	if x != nil {
+		return x.Obstacle
+	}
+	return ""
+}
+
+func (x *OutdatedVolume) GetServers() []uint32 {
+	if x != nil {
+		return x.Servers
+	}
+	return nil
+}
+
+func (x *OutdatedVolume) GetMembers() []uint32 {
+	if x != nil {
+		return x.Members
+	}
+	return nil
+}
+
+func (x *OutdatedVolume) GetComplete() []string {
+	if x != nil {
+		return x.Complete
+	}
+	return nil
+}
+
+func (x *OutdatedVolume) GetOutdated() []string {
+	if x != nil {
+		return x.Outdated
+	}
+	return nil
+}
+
+func (x *OutdatedVolume) GetCurrent() bool {
+	if x != nil {
+		return x.Current
+	}
+	return false
+}
+
+// Aside records that a server keeps the outdated layers of a salvaged chunk. It is stored, and outlives the chunk.
+type Aside struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Chunk         *Chunk                 `protobuf:"bytes,1,opt,name=chunk,proto3" json:"chunk,omitempty"`
+	Server        uint32                 `protobuf:"varint,2,opt,name=server,proto3" json:"server,omitempty"`
+	Departed      uint64                 `protobuf:"varint,3,opt,name=departed,proto3" json:"departed,omitempty"`   // the chunk's version when the replica was dropped
+	Kept          uint32                 `protobuf:"varint,4,opt,name=kept,proto3" json:"kept,omitempty"`           // the highest layer that stayed in the replica
+	Restoring     bool                   `protobuf:"varint,5,opt,name=restoring,proto3" json:"restoring,omitempty"` // the administrator has chosen to continue from them
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Aside) Reset() {
+	*x = Aside{}
+	mi := &file_meta_scrubpb_scrub_proto_msgTypes[14]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Aside) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Aside) ProtoMessage() {}
+
+func (x *Aside) ProtoReflect() protoreflect.Message {
+	mi := &file_meta_scrubpb_scrub_proto_msgTypes[14]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Aside.ProtoReflect.Descriptor instead.
+func (*Aside) Descriptor() ([]byte, []int) {
+	return file_meta_scrubpb_scrub_proto_rawDescGZIP(), []int{14}
+}
+
+func (x *Aside) GetChunk() *Chunk {
+	if x != nil {
+		return x.Chunk
+	}
+	return nil
+}
+
+func (x *Aside) GetServer() uint32 {
+	if x != nil {
+		return x.Server
+	}
+	return 0
+}
+
+func (x *Aside) GetDeparted() uint64 {
+	if x != nil {
+		return x.Departed
+	}
+	return 0
+}
+
+func (x *Aside) GetKept() uint32 {
+	if x != nil {
+		return x.Kept
+	}
+	return 0
+}
+
+func (x *Aside) GetRestoring() bool {
+	if x != nil {
+		return x.Restoring
+	}
+	return false
+}
+
+// Revive is a command about the replica of a former member.
+type Revive struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Step          Revive_Step            `protobuf:"varint,1,opt,name=step,proto3,enum=pstorage.scrub.v1.Revive_Step" json:"step,omitempty"`
+	Chunk         *Chunk                 `protobuf:"bytes,2,opt,name=chunk,proto3" json:"chunk,omitempty"`
+	Departed      uint64                 `protobuf:"varint,3,opt,name=departed,proto3" json:"departed,omitempty"`    // as in Aside
+	Complete      uint32                 `protobuf:"varint,4,opt,name=complete,proto3" json:"complete,omitempty"`    // the highest layer that was complete then
+	Layers        []uint32               `protobuf:"varint,5,rep,packed,name=layers,proto3" json:"layers,omitempty"` // of the file
+	Blocks        uint32                 `protobuf:"varint,6,opt,name=blocks,proto3" json:"blocks,omitempty"`
+	Epoch         uint64                 `protobuf:"varint,7,opt,name=epoch,proto3" json:"epoch,omitempty"`
+	Version       uint64                 `protobuf:"varint,8,opt,name=version,proto3" json:"version,omitempty"` // of the chunk, for RESTORE
+	Clone         bool                   `protobuf:"varint,9,opt,name=clone,proto3" json:"clone,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Revive) Reset() {
+	*x = Revive{}
+	mi := &file_meta_scrubpb_scrub_proto_msgTypes[15]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Revive) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Revive) ProtoMessage() {}
+
+func (x *Revive) ProtoReflect() protoreflect.Message {
+	mi := &file_meta_scrubpb_scrub_proto_msgTypes[15]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Revive.ProtoReflect.Descriptor instead.
+func (*Revive) Descriptor() ([]byte, []int) {
+	return file_meta_scrubpb_scrub_proto_rawDescGZIP(), []int{15}
+}
+
+func (x *Revive) GetStep() Revive_Step {
+	if x != nil {
+		return x.Step
+	}
+	return Revive_SALVAGE
+}
+
+func (x *Revive) GetChunk() *Chunk {
+	if x != nil {
+		return x.Chunk
+	}
+	return nil
+}
+
+func (x *Revive) GetDeparted() uint64 {
+	if x != nil {
+		return x.Departed
+	}
+	return 0
+}
+
+func (x *Revive) GetComplete() uint32 {
+	if x != nil {
+		return x.Complete
+	}
+	return 0
+}
+
+func (x *Revive) GetLayers() []uint32 {
+	if x != nil {
+		return x.Layers
+	}
+	return nil
+}
+
+func (x *Revive) GetBlocks() uint32 {
+	if x != nil {
+		return x.Blocks
+	}
+	return 0
+}
+
+func (x *Revive) GetEpoch() uint64 {
+	if x != nil {
+		return x.Epoch
+	}
+	return 0
+}
+
+func (x *Revive) GetVersion() uint64 {
+	if x != nil {
+		return x.Version
+	}
+	return 0
+}
+
+func (x *Revive) GetClone() bool {
+	if x != nil {
+		return x.Clone
+	}
+	return false
+}
+
+type Revived struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Unusable      bool                   `protobuf:"varint,1,opt,name=unusable,proto3" json:"unusable,omitempty"` // the server has no such replica, or it is packed
+	Masked        bool                   `protobuf:"varint,2,opt,name=masked,proto3" json:"masked,omitempty"`     // some layer has lost blocks now
+	Kept          uint32                 `protobuf:"varint,3,opt,name=kept,proto3" json:"kept,omitempty"`         // as in Aside
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Revived) Reset() {
+	*x = Revived{}
+	mi := &file_meta_scrubpb_scrub_proto_msgTypes[16]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Revived) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Revived) ProtoMessage() {}
+
+func (x *Revived) ProtoReflect() protoreflect.Message {
+	mi := &file_meta_scrubpb_scrub_proto_msgTypes[16]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Revived.ProtoReflect.Descriptor instead.
+func (*Revived) Descriptor() ([]byte, []int) {
+	return file_meta_scrubpb_scrub_proto_rawDescGZIP(), []int{16}
+}
+
+func (x *Revived) GetUnusable() bool {
+	if x != nil {
+		return x.Unusable
+	}
+	return false
+}
+
+func (x *Revived) GetMasked() bool {
+	if x != nil {
+		return x.Masked
+	}
+	return false
+}
+
+func (x *Revived) GetKept() uint32 {
+	if x != nil {
+		return x.Kept
+	}
+	return 0
+}
+
 // LossChange changes records of lost chunks. An update or removal is skipped unless the record still has its revision.
 type LossChange struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -1003,13 +1477,15 @@ type LossChange struct {
 	Kept          *KeptBlocks            `protobuf:"bytes,821,opt,name=kept,proto3" json:"kept,omitempty"`                                      // the blocks that the clearing after keeping has kept
 	Rewritten     *KeptBlocks            `protobuf:"bytes,822,opt,name=rewritten,proto3" json:"rewritten,omitempty"`                            // the chunk and the revision of a record whose blocks nothing reads any more
 	Promises      []*LossChange_Promise  `protobuf:"bytes,845,rep,name=promises,proto3" json:"promises,omitempty"`                              // made or retracted by holders (metapb.Held.promise)
+	Restore       []*Chunk               `protobuf:"bytes,980,rep,name=restore,proto3" json:"restore,omitempty"`                                // whose outdated layers the administrator has chosen
+	Release       []*Aside               `protobuf:"bytes,981,rep,name=release,proto3" json:"release,omitempty"`                                // whose layers were discarded; skipped if the record has changed
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *LossChange) Reset() {
 	*x = LossChange{}
-	mi := &file_meta_scrubpb_scrub_proto_msgTypes[12]
+	mi := &file_meta_scrubpb_scrub_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1021,7 +1497,7 @@ func (x *LossChange) String() string {
 func (*LossChange) ProtoMessage() {}
 
 func (x *LossChange) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_scrubpb_scrub_proto_msgTypes[12]
+	mi := &file_meta_scrubpb_scrub_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1034,7 +1510,7 @@ func (x *LossChange) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LossChange.ProtoReflect.Descriptor instead.
 func (*LossChange) Descriptor() ([]byte, []int) {
-	return file_meta_scrubpb_scrub_proto_rawDescGZIP(), []int{12}
+	return file_meta_scrubpb_scrub_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *LossChange) GetSuspect() []*Chunk {
@@ -1114,6 +1590,20 @@ func (x *LossChange) GetPromises() []*LossChange_Promise {
 	return nil
 }
 
+func (x *LossChange) GetRestore() []*Chunk {
+	if x != nil {
+		return x.Restore
+	}
+	return nil
+}
+
+func (x *LossChange) GetRelease() []*Aside {
+	if x != nil {
+		return x.Release
+	}
+	return nil
+}
+
 // KeptBlock is a block that failed its checksum after a crash, and was kept without proof.
 type KeptBlock struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -1127,7 +1617,7 @@ type KeptBlock struct {
 
 func (x *KeptBlock) Reset() {
 	*x = KeptBlock{}
-	mi := &file_meta_scrubpb_scrub_proto_msgTypes[13]
+	mi := &file_meta_scrubpb_scrub_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1139,7 +1629,7 @@ func (x *KeptBlock) String() string {
 func (*KeptBlock) ProtoMessage() {}
 
 func (x *KeptBlock) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_scrubpb_scrub_proto_msgTypes[13]
+	mi := &file_meta_scrubpb_scrub_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1152,7 +1642,7 @@ func (x *KeptBlock) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use KeptBlock.ProtoReflect.Descriptor instead.
 func (*KeptBlock) Descriptor() ([]byte, []int) {
-	return file_meta_scrubpb_scrub_proto_rawDescGZIP(), []int{13}
+	return file_meta_scrubpb_scrub_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *KeptBlock) GetLayer() uint32 {
@@ -1196,7 +1686,7 @@ type KeptBlocks struct {
 
 func (x *KeptBlocks) Reset() {
 	*x = KeptBlocks{}
-	mi := &file_meta_scrubpb_scrub_proto_msgTypes[14]
+	mi := &file_meta_scrubpb_scrub_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1208,7 +1698,7 @@ func (x *KeptBlocks) String() string {
 func (*KeptBlocks) ProtoMessage() {}
 
 func (x *KeptBlocks) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_scrubpb_scrub_proto_msgTypes[14]
+	mi := &file_meta_scrubpb_scrub_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1221,7 +1711,7 @@ func (x *KeptBlocks) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use KeptBlocks.ProtoReflect.Descriptor instead.
 func (*KeptBlocks) Descriptor() ([]byte, []int) {
-	return file_meta_scrubpb_scrub_proto_rawDescGZIP(), []int{14}
+	return file_meta_scrubpb_scrub_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *KeptBlocks) GetChunk() *Chunk {
@@ -1265,7 +1755,7 @@ type Range struct {
 
 func (x *Range) Reset() {
 	*x = Range{}
-	mi := &file_meta_scrubpb_scrub_proto_msgTypes[15]
+	mi := &file_meta_scrubpb_scrub_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1277,7 +1767,7 @@ func (x *Range) String() string {
 func (*Range) ProtoMessage() {}
 
 func (x *Range) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_scrubpb_scrub_proto_msgTypes[15]
+	mi := &file_meta_scrubpb_scrub_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1290,7 +1780,7 @@ func (x *Range) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Range.ProtoReflect.Descriptor instead.
 func (*Range) Descriptor() ([]byte, []int) {
-	return file_meta_scrubpb_scrub_proto_rawDescGZIP(), []int{15}
+	return file_meta_scrubpb_scrub_proto_rawDescGZIP(), []int{20}
 }
 
 func (x *Range) GetLayer() uint32 {
@@ -1342,7 +1832,7 @@ type Examine struct {
 
 func (x *Examine) Reset() {
 	*x = Examine{}
-	mi := &file_meta_scrubpb_scrub_proto_msgTypes[16]
+	mi := &file_meta_scrubpb_scrub_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1354,7 +1844,7 @@ func (x *Examine) String() string {
 func (*Examine) ProtoMessage() {}
 
 func (x *Examine) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_scrubpb_scrub_proto_msgTypes[16]
+	mi := &file_meta_scrubpb_scrub_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1367,7 +1857,7 @@ func (x *Examine) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Examine.ProtoReflect.Descriptor instead.
 func (*Examine) Descriptor() ([]byte, []int) {
-	return file_meta_scrubpb_scrub_proto_rawDescGZIP(), []int{16}
+	return file_meta_scrubpb_scrub_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *Examine) GetChunk() *Chunk {
@@ -1469,7 +1959,7 @@ type Examined struct {
 
 func (x *Examined) Reset() {
 	*x = Examined{}
-	mi := &file_meta_scrubpb_scrub_proto_msgTypes[17]
+	mi := &file_meta_scrubpb_scrub_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1481,7 +1971,7 @@ func (x *Examined) String() string {
 func (*Examined) ProtoMessage() {}
 
 func (x *Examined) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_scrubpb_scrub_proto_msgTypes[17]
+	mi := &file_meta_scrubpb_scrub_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1494,7 +1984,7 @@ func (x *Examined) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Examined.ProtoReflect.Descriptor instead.
 func (*Examined) Descriptor() ([]byte, []int) {
-	return file_meta_scrubpb_scrub_proto_rawDescGZIP(), []int{17}
+	return file_meta_scrubpb_scrub_proto_rawDescGZIP(), []int{22}
 }
 
 func (x *Examined) GetDigests() [][]byte {
@@ -1557,7 +2047,7 @@ type Table struct {
 
 func (x *Table) Reset() {
 	*x = Table{}
-	mi := &file_meta_scrubpb_scrub_proto_msgTypes[18]
+	mi := &file_meta_scrubpb_scrub_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1569,7 +2059,7 @@ func (x *Table) String() string {
 func (*Table) ProtoMessage() {}
 
 func (x *Table) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_scrubpb_scrub_proto_msgTypes[18]
+	mi := &file_meta_scrubpb_scrub_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1582,7 +2072,7 @@ func (x *Table) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Table.ProtoReflect.Descriptor instead.
 func (*Table) Descriptor() ([]byte, []int) {
-	return file_meta_scrubpb_scrub_proto_rawDescGZIP(), []int{18}
+	return file_meta_scrubpb_scrub_proto_rawDescGZIP(), []int{23}
 }
 
 func (x *Table) GetPresent() []uint32 {
@@ -1615,7 +2105,7 @@ type Rewrite struct {
 
 func (x *Rewrite) Reset() {
 	*x = Rewrite{}
-	mi := &file_meta_scrubpb_scrub_proto_msgTypes[19]
+	mi := &file_meta_scrubpb_scrub_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1627,7 +2117,7 @@ func (x *Rewrite) String() string {
 func (*Rewrite) ProtoMessage() {}
 
 func (x *Rewrite) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_scrubpb_scrub_proto_msgTypes[19]
+	mi := &file_meta_scrubpb_scrub_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1640,7 +2130,7 @@ func (x *Rewrite) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Rewrite.ProtoReflect.Descriptor instead.
 func (*Rewrite) Descriptor() ([]byte, []int) {
-	return file_meta_scrubpb_scrub_proto_rawDescGZIP(), []int{19}
+	return file_meta_scrubpb_scrub_proto_rawDescGZIP(), []int{24}
 }
 
 func (x *Rewrite) GetChunk() *Chunk {
@@ -1704,7 +2194,7 @@ type ListDivergencesReply_Entry struct {
 
 func (x *ListDivergencesReply_Entry) Reset() {
 	*x = ListDivergencesReply_Entry{}
-	mi := &file_meta_scrubpb_scrub_proto_msgTypes[20]
+	mi := &file_meta_scrubpb_scrub_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1716,7 +2206,7 @@ func (x *ListDivergencesReply_Entry) String() string {
 func (*ListDivergencesReply_Entry) ProtoMessage() {}
 
 func (x *ListDivergencesReply_Entry) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_scrubpb_scrub_proto_msgTypes[20]
+	mi := &file_meta_scrubpb_scrub_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1771,7 +2261,7 @@ type Divergence_Version struct {
 
 func (x *Divergence_Version) Reset() {
 	*x = Divergence_Version{}
-	mi := &file_meta_scrubpb_scrub_proto_msgTypes[22]
+	mi := &file_meta_scrubpb_scrub_proto_msgTypes[27]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1783,7 +2273,7 @@ func (x *Divergence_Version) String() string {
 func (*Divergence_Version) ProtoMessage() {}
 
 func (x *Divergence_Version) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_scrubpb_scrub_proto_msgTypes[22]
+	mi := &file_meta_scrubpb_scrub_proto_msgTypes[27]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1833,7 +2323,7 @@ type Divergence_Block struct {
 
 func (x *Divergence_Block) Reset() {
 	*x = Divergence_Block{}
-	mi := &file_meta_scrubpb_scrub_proto_msgTypes[23]
+	mi := &file_meta_scrubpb_scrub_proto_msgTypes[28]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1845,7 +2335,7 @@ func (x *Divergence_Block) String() string {
 func (*Divergence_Block) ProtoMessage() {}
 
 func (x *Divergence_Block) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_scrubpb_scrub_proto_msgTypes[23]
+	mi := &file_meta_scrubpb_scrub_proto_msgTypes[28]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1909,7 +2399,7 @@ type LostChunk_Reader struct {
 
 func (x *LostChunk_Reader) Reset() {
 	*x = LostChunk_Reader{}
-	mi := &file_meta_scrubpb_scrub_proto_msgTypes[24]
+	mi := &file_meta_scrubpb_scrub_proto_msgTypes[29]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1921,7 +2411,7 @@ func (x *LostChunk_Reader) String() string {
 func (*LostChunk_Reader) ProtoMessage() {}
 
 func (x *LostChunk_Reader) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_scrubpb_scrub_proto_msgTypes[24]
+	mi := &file_meta_scrubpb_scrub_proto_msgTypes[29]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1981,7 +2471,7 @@ type LossChange_Search struct {
 
 func (x *LossChange_Search) Reset() {
 	*x = LossChange_Search{}
-	mi := &file_meta_scrubpb_scrub_proto_msgTypes[25]
+	mi := &file_meta_scrubpb_scrub_proto_msgTypes[30]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1993,7 +2483,7 @@ func (x *LossChange_Search) String() string {
 func (*LossChange_Search) ProtoMessage() {}
 
 func (x *LossChange_Search) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_scrubpb_scrub_proto_msgTypes[25]
+	mi := &file_meta_scrubpb_scrub_proto_msgTypes[30]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2006,7 +2496,7 @@ func (x *LossChange_Search) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LossChange_Search.ProtoReflect.Descriptor instead.
 func (*LossChange_Search) Descriptor() ([]byte, []int) {
-	return file_meta_scrubpb_scrub_proto_rawDescGZIP(), []int{12, 0}
+	return file_meta_scrubpb_scrub_proto_rawDescGZIP(), []int{17, 0}
 }
 
 func (x *LossChange_Search) GetNext() *Chunk {
@@ -2026,7 +2516,7 @@ type LossChange_Lease struct {
 
 func (x *LossChange_Lease) Reset() {
 	*x = LossChange_Lease{}
-	mi := &file_meta_scrubpb_scrub_proto_msgTypes[26]
+	mi := &file_meta_scrubpb_scrub_proto_msgTypes[31]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2038,7 +2528,7 @@ func (x *LossChange_Lease) String() string {
 func (*LossChange_Lease) ProtoMessage() {}
 
 func (x *LossChange_Lease) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_scrubpb_scrub_proto_msgTypes[26]
+	mi := &file_meta_scrubpb_scrub_proto_msgTypes[31]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2051,7 +2541,7 @@ func (x *LossChange_Lease) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LossChange_Lease.ProtoReflect.Descriptor instead.
 func (*LossChange_Lease) Descriptor() ([]byte, []int) {
-	return file_meta_scrubpb_scrub_proto_rawDescGZIP(), []int{12, 1}
+	return file_meta_scrubpb_scrub_proto_rawDescGZIP(), []int{17, 1}
 }
 
 func (x *LossChange_Lease) GetFile() uint64 {
@@ -2079,7 +2569,7 @@ type LossChange_Promise struct {
 
 func (x *LossChange_Promise) Reset() {
 	*x = LossChange_Promise{}
-	mi := &file_meta_scrubpb_scrub_proto_msgTypes[27]
+	mi := &file_meta_scrubpb_scrub_proto_msgTypes[32]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2091,7 +2581,7 @@ func (x *LossChange_Promise) String() string {
 func (*LossChange_Promise) ProtoMessage() {}
 
 func (x *LossChange_Promise) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_scrubpb_scrub_proto_msgTypes[27]
+	mi := &file_meta_scrubpb_scrub_proto_msgTypes[32]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2104,7 +2594,7 @@ func (x *LossChange_Promise) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LossChange_Promise.ProtoReflect.Descriptor instead.
 func (*LossChange_Promise) Descriptor() ([]byte, []int) {
-	return file_meta_scrubpb_scrub_proto_rawDescGZIP(), []int{12, 2}
+	return file_meta_scrubpb_scrub_proto_rawDescGZIP(), []int{17, 2}
 }
 
 func (x *LossChange_Promise) GetFile() uint64 {
@@ -2132,10 +2622,11 @@ var File_meta_scrubpb_scrub_proto protoreflect.FileDescriptor
 
 const file_meta_scrubpb_scrub_proto_rawDesc = "" +
 	"\n" +
-	"\x18meta/scrubpb/scrub.proto\x12\x11pstorage.scrub.v1\"K\n" +
+	"\x18meta/scrubpb/scrub.proto\x12\x11pstorage.scrub.v1\"b\n" +
 	"\tSelection\x12\x12\n" +
 	"\x04path\x18\x01 \x01(\tR\x04path\x12*\n" +
-	"\x10continue_crashed\x18\xf0\x06 \x01(\bR\x0fcontinueCrashed\"1\n" +
+	"\x10continue_crashed\x18\xf0\x06 \x01(\bR\x0fcontinueCrashed\x12\x15\n" +
+	"\x05force\x18\xd4\a \x01(\bR\x05force\"1\n" +
 	"\x05Chunk\x12\x12\n" +
 	"\x04file\x18\x01 \x01(\x04R\x04file\x12\x14\n" +
 	"\x05index\x18\x02 \x01(\rR\x05index\"\xec\x02\n" +
@@ -2240,7 +2731,47 @@ const file_meta_scrubpb_scrub_proto_rawDesc = "" +
 	"\x06blocks\x18\x02 \x01(\x04R\x06blocks\x12\x18\n" +
 	"\acurrent\x18\x03 \x01(\bR\acurrent\x12\x1c\n" +
 	"\tsnapshots\x18\x04 \x03(\tR\tsnapshots\x12\"\n" +
-	"\facknowledged\x18\x05 \x01(\bR\facknowledged\"\x93\x06\n" +
+	"\facknowledged\x18\x05 \x01(\bR\facknowledged\"N\n" +
+	"\x0fOutdatedVolumes\x12;\n" +
+	"\avolumes\x18\x01 \x03(\v2!.pstorage.scrub.v1.OutdatedVolumeR\avolumes\"\xac\x02\n" +
+	"\x0eOutdatedVolume\x12\x12\n" +
+	"\x04path\x18\x01 \x01(\tR\x04path\x12\x14\n" +
+	"\x05files\x18\x02 \x03(\x04R\x05files\x12\x16\n" +
+	"\x06chunks\x18\x03 \x01(\x04R\x06chunks\x12\x1c\n" +
+	"\trestoring\x18\x04 \x01(\x04R\trestoring\x12\x18\n" +
+	"\ablocked\x18\x05 \x01(\x04R\ablocked\x12\x1a\n" +
+	"\bobstacle\x18\x06 \x01(\tR\bobstacle\x12\x18\n" +
+	"\aservers\x18\a \x03(\rR\aservers\x12\x18\n" +
+	"\amembers\x18\b \x03(\rR\amembers\x12\x1a\n" +
+	"\bcomplete\x18\t \x03(\tR\bcomplete\x12\x1a\n" +
+	"\boutdated\x18\n" +
+	" \x03(\tR\boutdated\x12\x18\n" +
+	"\acurrent\x18\v \x01(\bR\acurrent\"\x9d\x01\n" +
+	"\x05Aside\x12.\n" +
+	"\x05chunk\x18\x01 \x01(\v2\x18.pstorage.scrub.v1.ChunkR\x05chunk\x12\x16\n" +
+	"\x06server\x18\x02 \x01(\rR\x06server\x12\x1a\n" +
+	"\bdeparted\x18\x03 \x01(\x04R\bdeparted\x12\x12\n" +
+	"\x04kept\x18\x04 \x01(\rR\x04kept\x12\x1c\n" +
+	"\trestoring\x18\x05 \x01(\bR\trestoring\"\xd7\x02\n" +
+	"\x06Revive\x122\n" +
+	"\x04step\x18\x01 \x01(\x0e2\x1e.pstorage.scrub.v1.Revive.StepR\x04step\x12.\n" +
+	"\x05chunk\x18\x02 \x01(\v2\x18.pstorage.scrub.v1.ChunkR\x05chunk\x12\x1a\n" +
+	"\bdeparted\x18\x03 \x01(\x04R\bdeparted\x12\x1a\n" +
+	"\bcomplete\x18\x04 \x01(\rR\bcomplete\x12\x16\n" +
+	"\x06layers\x18\x05 \x03(\rR\x06layers\x12\x16\n" +
+	"\x06blocks\x18\x06 \x01(\rR\x06blocks\x12\x14\n" +
+	"\x05epoch\x18\a \x01(\x04R\x05epoch\x12\x18\n" +
+	"\aversion\x18\b \x01(\x04R\aversion\x12\x14\n" +
+	"\x05clone\x18\t \x01(\bR\x05clone\";\n" +
+	"\x04Step\x12\v\n" +
+	"\aSALVAGE\x10\x00\x12\f\n" +
+	"\bCONTINUE\x10\x01\x12\v\n" +
+	"\aRESTORE\x10\x02\x12\v\n" +
+	"\aDISCARD\x10\x03\"Q\n" +
+	"\aRevived\x12\x1a\n" +
+	"\bunusable\x18\x01 \x01(\bR\bunusable\x12\x16\n" +
+	"\x06masked\x18\x02 \x01(\bR\x06masked\x12\x12\n" +
+	"\x04kept\x18\x03 \x01(\rR\x04kept\"\xfd\x06\n" +
 	"\n" +
 	"LossChange\x122\n" +
 	"\asuspect\x18\x01 \x03(\v2\x18.pstorage.scrub.v1.ChunkR\asuspect\x124\n" +
@@ -2253,7 +2784,9 @@ const file_meta_scrubpb_scrub_proto_rawDesc = "" +
 	"\akeeping\x18\xb4\x06 \x01(\v2\x18.pstorage.scrub.v1.ChunkR\akeeping\x122\n" +
 	"\x04kept\x18\xb5\x06 \x01(\v2\x1d.pstorage.scrub.v1.KeptBlocksR\x04kept\x12<\n" +
 	"\trewritten\x18\xb6\x06 \x01(\v2\x1d.pstorage.scrub.v1.KeptBlocksR\trewritten\x12B\n" +
-	"\bpromises\x18\xcd\x06 \x03(\v2%.pstorage.scrub.v1.LossChange.PromiseR\bpromises\x1a6\n" +
+	"\bpromises\x18\xcd\x06 \x03(\v2%.pstorage.scrub.v1.LossChange.PromiseR\bpromises\x123\n" +
+	"\arestore\x18\xd4\a \x03(\v2\x18.pstorage.scrub.v1.ChunkR\arestore\x123\n" +
+	"\arelease\x18\xd5\a \x03(\v2\x18.pstorage.scrub.v1.AsideR\arelease\x1a6\n" +
 	"\x06Search\x12,\n" +
 	"\x04next\x18\x01 \x01(\v2\x18.pstorage.scrub.v1.ChunkR\x04next\x1a1\n" +
 	"\x05Lease\x12\x12\n" +
@@ -2319,7 +2852,7 @@ const file_meta_scrubpb_scrub_proto_rawDesc = "" +
 	"\x05block\x18\x04 \x01(\rR\x05block\x124\n" +
 	"\acontent\x18\x05 \x01(\v2\x1a.pstorage.scrub.v1.ContentR\acontent\x12\x1a\n" +
 	"\breplaces\x18\x06 \x03(\fR\breplaces\x12\x14\n" +
-	"\x05clone\x18\a \x01(\bR\x05clone2\xaa\x04\n" +
+	"\x05clone\x18\a \x01(\bR\x05clone2\xd1\x05\n" +
 	"\x06Scrubs\x12B\n" +
 	"\n" +
 	"StartScrub\x12\x1c.pstorage.scrub.v1.Selection\x1a\x16.pstorage.scrub.v1.Run\x12C\n" +
@@ -2329,7 +2862,9 @@ const file_meta_scrubpb_scrub_proto_rawDesc = "" +
 	"\x0fListDivergences\x12\x1c.pstorage.scrub.v1.Selection\x1a'.pstorage.scrub.v1.ListDivergencesReply\x12H\n" +
 	"\rGetDivergence\x12\x18.pstorage.scrub.v1.Chunk\x1a\x1d.pstorage.scrub.v1.Divergence\x12W\n" +
 	"\x11ResolveDivergence\x12!.pstorage.scrub.v1.ResolveRequest\x1a\x1f.pstorage.scrub.v1.ResolveReply\x12T\n" +
-	"\x0fAcknowledgeLoss\x12\x1c.pstorage.scrub.v1.Selection\x1a#.pstorage.scrub.v1.AcknowledgeReplyB\x17Z\x15pstorage/meta/scrubpbb\x06proto3"
+	"\x0fAcknowledgeLoss\x12\x1c.pstorage.scrub.v1.Selection\x1a#.pstorage.scrub.v1.AcknowledgeReply\x12P\n" +
+	"\fListOutdated\x12\x1c.pstorage.scrub.v1.Selection\x1a\".pstorage.scrub.v1.OutdatedVolumes\x12S\n" +
+	"\x0fRecoverOutdated\x12\x1c.pstorage.scrub.v1.Selection\x1a\".pstorage.scrub.v1.OutdatedVolumesB\x17Z\x15pstorage/meta/scrubpbb\x06proto3"
 
 var (
 	file_meta_scrubpb_scrub_proto_rawDescOnce sync.Once
@@ -2343,100 +2878,116 @@ func file_meta_scrubpb_scrub_proto_rawDescGZIP() []byte {
 	return file_meta_scrubpb_scrub_proto_rawDescData
 }
 
-var file_meta_scrubpb_scrub_proto_enumTypes = make([]protoimpl.EnumInfo, 3)
-var file_meta_scrubpb_scrub_proto_msgTypes = make([]protoimpl.MessageInfo, 28)
+var file_meta_scrubpb_scrub_proto_enumTypes = make([]protoimpl.EnumInfo, 4)
+var file_meta_scrubpb_scrub_proto_msgTypes = make([]protoimpl.MessageInfo, 33)
 var file_meta_scrubpb_scrub_proto_goTypes = []any{
 	(Run_Kind)(0),                      // 0: pstorage.scrub.v1.Run.Kind
 	(Content_Kind)(0),                  // 1: pstorage.scrub.v1.Content.Kind
-	(Examine_Mode)(0),                  // 2: pstorage.scrub.v1.Examine.Mode
-	(*Selection)(nil),                  // 3: pstorage.scrub.v1.Selection
-	(*Chunk)(nil),                      // 4: pstorage.scrub.v1.Chunk
-	(*ListDivergencesReply)(nil),       // 5: pstorage.scrub.v1.ListDivergencesReply
-	(*ResolveRequest)(nil),             // 6: pstorage.scrub.v1.ResolveRequest
-	(*ResolveReply)(nil),               // 7: pstorage.scrub.v1.ResolveReply
-	(*AcknowledgeReply)(nil),           // 8: pstorage.scrub.v1.AcknowledgeReply
-	(*Run)(nil),                        // 9: pstorage.scrub.v1.Run
-	(*State)(nil),                      // 10: pstorage.scrub.v1.State
-	(*Content)(nil),                    // 11: pstorage.scrub.v1.Content
-	(*Divergence)(nil),                 // 12: pstorage.scrub.v1.Divergence
-	(*SetDivergence)(nil),              // 13: pstorage.scrub.v1.SetDivergence
-	(*LostChunk)(nil),                  // 14: pstorage.scrub.v1.LostChunk
-	(*LossChange)(nil),                 // 15: pstorage.scrub.v1.LossChange
-	(*KeptBlock)(nil),                  // 16: pstorage.scrub.v1.KeptBlock
-	(*KeptBlocks)(nil),                 // 17: pstorage.scrub.v1.KeptBlocks
-	(*Range)(nil),                      // 18: pstorage.scrub.v1.Range
-	(*Examine)(nil),                    // 19: pstorage.scrub.v1.Examine
-	(*Examined)(nil),                   // 20: pstorage.scrub.v1.Examined
-	(*Table)(nil),                      // 21: pstorage.scrub.v1.Table
-	(*Rewrite)(nil),                    // 22: pstorage.scrub.v1.Rewrite
-	(*ListDivergencesReply_Entry)(nil), // 23: pstorage.scrub.v1.ListDivergencesReply.Entry
-	nil,                                // 24: pstorage.scrub.v1.ListDivergencesReply.Entry.SnapshotsEntry
-	(*Divergence_Version)(nil),         // 25: pstorage.scrub.v1.Divergence.Version
-	(*Divergence_Block)(nil),           // 26: pstorage.scrub.v1.Divergence.Block
-	(*LostChunk_Reader)(nil),           // 27: pstorage.scrub.v1.LostChunk.Reader
-	(*LossChange_Search)(nil),          // 28: pstorage.scrub.v1.LossChange.Search
-	(*LossChange_Lease)(nil),           // 29: pstorage.scrub.v1.LossChange.Lease
-	(*LossChange_Promise)(nil),         // 30: pstorage.scrub.v1.LossChange.Promise
+	(Revive_Step)(0),                   // 2: pstorage.scrub.v1.Revive.Step
+	(Examine_Mode)(0),                  // 3: pstorage.scrub.v1.Examine.Mode
+	(*Selection)(nil),                  // 4: pstorage.scrub.v1.Selection
+	(*Chunk)(nil),                      // 5: pstorage.scrub.v1.Chunk
+	(*ListDivergencesReply)(nil),       // 6: pstorage.scrub.v1.ListDivergencesReply
+	(*ResolveRequest)(nil),             // 7: pstorage.scrub.v1.ResolveRequest
+	(*ResolveReply)(nil),               // 8: pstorage.scrub.v1.ResolveReply
+	(*AcknowledgeReply)(nil),           // 9: pstorage.scrub.v1.AcknowledgeReply
+	(*Run)(nil),                        // 10: pstorage.scrub.v1.Run
+	(*State)(nil),                      // 11: pstorage.scrub.v1.State
+	(*Content)(nil),                    // 12: pstorage.scrub.v1.Content
+	(*Divergence)(nil),                 // 13: pstorage.scrub.v1.Divergence
+	(*SetDivergence)(nil),              // 14: pstorage.scrub.v1.SetDivergence
+	(*LostChunk)(nil),                  // 15: pstorage.scrub.v1.LostChunk
+	(*OutdatedVolumes)(nil),            // 16: pstorage.scrub.v1.OutdatedVolumes
+	(*OutdatedVolume)(nil),             // 17: pstorage.scrub.v1.OutdatedVolume
+	(*Aside)(nil),                      // 18: pstorage.scrub.v1.Aside
+	(*Revive)(nil),                     // 19: pstorage.scrub.v1.Revive
+	(*Revived)(nil),                    // 20: pstorage.scrub.v1.Revived
+	(*LossChange)(nil),                 // 21: pstorage.scrub.v1.LossChange
+	(*KeptBlock)(nil),                  // 22: pstorage.scrub.v1.KeptBlock
+	(*KeptBlocks)(nil),                 // 23: pstorage.scrub.v1.KeptBlocks
+	(*Range)(nil),                      // 24: pstorage.scrub.v1.Range
+	(*Examine)(nil),                    // 25: pstorage.scrub.v1.Examine
+	(*Examined)(nil),                   // 26: pstorage.scrub.v1.Examined
+	(*Table)(nil),                      // 27: pstorage.scrub.v1.Table
+	(*Rewrite)(nil),                    // 28: pstorage.scrub.v1.Rewrite
+	(*ListDivergencesReply_Entry)(nil), // 29: pstorage.scrub.v1.ListDivergencesReply.Entry
+	nil,                                // 30: pstorage.scrub.v1.ListDivergencesReply.Entry.SnapshotsEntry
+	(*Divergence_Version)(nil),         // 31: pstorage.scrub.v1.Divergence.Version
+	(*Divergence_Block)(nil),           // 32: pstorage.scrub.v1.Divergence.Block
+	(*LostChunk_Reader)(nil),           // 33: pstorage.scrub.v1.LostChunk.Reader
+	(*LossChange_Search)(nil),          // 34: pstorage.scrub.v1.LossChange.Search
+	(*LossChange_Lease)(nil),           // 35: pstorage.scrub.v1.LossChange.Lease
+	(*LossChange_Promise)(nil),         // 36: pstorage.scrub.v1.LossChange.Promise
 }
 var file_meta_scrubpb_scrub_proto_depIdxs = []int32{
-	23, // 0: pstorage.scrub.v1.ListDivergencesReply.chunks:type_name -> pstorage.scrub.v1.ListDivergencesReply.Entry
-	4,  // 1: pstorage.scrub.v1.ResolveRequest.chunk:type_name -> pstorage.scrub.v1.Chunk
-	18, // 2: pstorage.scrub.v1.ResolveRequest.blocks:type_name -> pstorage.scrub.v1.Range
+	29, // 0: pstorage.scrub.v1.ListDivergencesReply.chunks:type_name -> pstorage.scrub.v1.ListDivergencesReply.Entry
+	5,  // 1: pstorage.scrub.v1.ResolveRequest.chunk:type_name -> pstorage.scrub.v1.Chunk
+	24, // 2: pstorage.scrub.v1.ResolveRequest.blocks:type_name -> pstorage.scrub.v1.Range
 	0,  // 3: pstorage.scrub.v1.Run.kind:type_name -> pstorage.scrub.v1.Run.Kind
-	4,  // 4: pstorage.scrub.v1.Run.next:type_name -> pstorage.scrub.v1.Chunk
-	4,  // 5: pstorage.scrub.v1.Run.postponed:type_name -> pstorage.scrub.v1.Chunk
-	9,  // 6: pstorage.scrub.v1.State.runs:type_name -> pstorage.scrub.v1.Run
+	5,  // 4: pstorage.scrub.v1.Run.next:type_name -> pstorage.scrub.v1.Chunk
+	5,  // 5: pstorage.scrub.v1.Run.postponed:type_name -> pstorage.scrub.v1.Chunk
+	10, // 6: pstorage.scrub.v1.State.runs:type_name -> pstorage.scrub.v1.Run
 	1,  // 7: pstorage.scrub.v1.Content.kind:type_name -> pstorage.scrub.v1.Content.Kind
-	4,  // 8: pstorage.scrub.v1.Divergence.chunk:type_name -> pstorage.scrub.v1.Chunk
-	26, // 9: pstorage.scrub.v1.Divergence.blocks:type_name -> pstorage.scrub.v1.Divergence.Block
-	12, // 10: pstorage.scrub.v1.SetDivergence.divergence:type_name -> pstorage.scrub.v1.Divergence
-	4,  // 11: pstorage.scrub.v1.LostChunk.chunk:type_name -> pstorage.scrub.v1.Chunk
-	27, // 12: pstorage.scrub.v1.LostChunk.readers:type_name -> pstorage.scrub.v1.LostChunk.Reader
-	4,  // 13: pstorage.scrub.v1.LossChange.suspect:type_name -> pstorage.scrub.v1.Chunk
-	14, // 14: pstorage.scrub.v1.LossChange.update:type_name -> pstorage.scrub.v1.LostChunk
-	14, // 15: pstorage.scrub.v1.LossChange.remove:type_name -> pstorage.scrub.v1.LostChunk
-	28, // 16: pstorage.scrub.v1.LossChange.searched:type_name -> pstorage.scrub.v1.LossChange.Search
-	29, // 17: pstorage.scrub.v1.LossChange.writes_through:type_name -> pstorage.scrub.v1.LossChange.Lease
-	4,  // 18: pstorage.scrub.v1.LossChange.keeping:type_name -> pstorage.scrub.v1.Chunk
-	17, // 19: pstorage.scrub.v1.LossChange.kept:type_name -> pstorage.scrub.v1.KeptBlocks
-	17, // 20: pstorage.scrub.v1.LossChange.rewritten:type_name -> pstorage.scrub.v1.KeptBlocks
-	30, // 21: pstorage.scrub.v1.LossChange.promises:type_name -> pstorage.scrub.v1.LossChange.Promise
-	4,  // 22: pstorage.scrub.v1.KeptBlocks.chunk:type_name -> pstorage.scrub.v1.Chunk
-	16, // 23: pstorage.scrub.v1.KeptBlocks.blocks:type_name -> pstorage.scrub.v1.KeptBlock
-	4,  // 24: pstorage.scrub.v1.Examine.chunk:type_name -> pstorage.scrub.v1.Chunk
-	2,  // 25: pstorage.scrub.v1.Examine.mode:type_name -> pstorage.scrub.v1.Examine.Mode
-	18, // 26: pstorage.scrub.v1.Examine.ranges:type_name -> pstorage.scrub.v1.Range
-	18, // 27: pstorage.scrub.v1.Examine.table:type_name -> pstorage.scrub.v1.Range
-	16, // 28: pstorage.scrub.v1.Examine.kept:type_name -> pstorage.scrub.v1.KeptBlock
-	11, // 29: pstorage.scrub.v1.Examined.contents:type_name -> pstorage.scrub.v1.Content
-	21, // 30: pstorage.scrub.v1.Examined.table:type_name -> pstorage.scrub.v1.Table
-	16, // 31: pstorage.scrub.v1.Examined.kept:type_name -> pstorage.scrub.v1.KeptBlock
-	4,  // 32: pstorage.scrub.v1.Rewrite.chunk:type_name -> pstorage.scrub.v1.Chunk
-	11, // 33: pstorage.scrub.v1.Rewrite.content:type_name -> pstorage.scrub.v1.Content
-	12, // 34: pstorage.scrub.v1.ListDivergencesReply.Entry.divergence:type_name -> pstorage.scrub.v1.Divergence
-	24, // 35: pstorage.scrub.v1.ListDivergencesReply.Entry.snapshots:type_name -> pstorage.scrub.v1.ListDivergencesReply.Entry.SnapshotsEntry
-	11, // 36: pstorage.scrub.v1.Divergence.Version.content:type_name -> pstorage.scrub.v1.Content
-	25, // 37: pstorage.scrub.v1.Divergence.Block.versions:type_name -> pstorage.scrub.v1.Divergence.Version
-	4,  // 38: pstorage.scrub.v1.LossChange.Search.next:type_name -> pstorage.scrub.v1.Chunk
-	3,  // 39: pstorage.scrub.v1.Scrubs.StartScrub:input_type -> pstorage.scrub.v1.Selection
-	3,  // 40: pstorage.scrub.v1.Scrubs.CancelScrub:input_type -> pstorage.scrub.v1.Selection
-	3,  // 41: pstorage.scrub.v1.Scrubs.ListScrubs:input_type -> pstorage.scrub.v1.Selection
-	3,  // 42: pstorage.scrub.v1.Scrubs.ListDivergences:input_type -> pstorage.scrub.v1.Selection
-	4,  // 43: pstorage.scrub.v1.Scrubs.GetDivergence:input_type -> pstorage.scrub.v1.Chunk
-	6,  // 44: pstorage.scrub.v1.Scrubs.ResolveDivergence:input_type -> pstorage.scrub.v1.ResolveRequest
-	3,  // 45: pstorage.scrub.v1.Scrubs.AcknowledgeLoss:input_type -> pstorage.scrub.v1.Selection
-	9,  // 46: pstorage.scrub.v1.Scrubs.StartScrub:output_type -> pstorage.scrub.v1.Run
-	9,  // 47: pstorage.scrub.v1.Scrubs.CancelScrub:output_type -> pstorage.scrub.v1.Run
-	10, // 48: pstorage.scrub.v1.Scrubs.ListScrubs:output_type -> pstorage.scrub.v1.State
-	5,  // 49: pstorage.scrub.v1.Scrubs.ListDivergences:output_type -> pstorage.scrub.v1.ListDivergencesReply
-	12, // 50: pstorage.scrub.v1.Scrubs.GetDivergence:output_type -> pstorage.scrub.v1.Divergence
-	7,  // 51: pstorage.scrub.v1.Scrubs.ResolveDivergence:output_type -> pstorage.scrub.v1.ResolveReply
-	8,  // 52: pstorage.scrub.v1.Scrubs.AcknowledgeLoss:output_type -> pstorage.scrub.v1.AcknowledgeReply
-	46, // [46:53] is the sub-list for method output_type
-	39, // [39:46] is the sub-list for method input_type
-	39, // [39:39] is the sub-list for extension type_name
-	39, // [39:39] is the sub-list for extension extendee
-	0,  // [0:39] is the sub-list for field type_name
+	5,  // 8: pstorage.scrub.v1.Divergence.chunk:type_name -> pstorage.scrub.v1.Chunk
+	32, // 9: pstorage.scrub.v1.Divergence.blocks:type_name -> pstorage.scrub.v1.Divergence.Block
+	13, // 10: pstorage.scrub.v1.SetDivergence.divergence:type_name -> pstorage.scrub.v1.Divergence
+	5,  // 11: pstorage.scrub.v1.LostChunk.chunk:type_name -> pstorage.scrub.v1.Chunk
+	33, // 12: pstorage.scrub.v1.LostChunk.readers:type_name -> pstorage.scrub.v1.LostChunk.Reader
+	17, // 13: pstorage.scrub.v1.OutdatedVolumes.volumes:type_name -> pstorage.scrub.v1.OutdatedVolume
+	5,  // 14: pstorage.scrub.v1.Aside.chunk:type_name -> pstorage.scrub.v1.Chunk
+	2,  // 15: pstorage.scrub.v1.Revive.step:type_name -> pstorage.scrub.v1.Revive.Step
+	5,  // 16: pstorage.scrub.v1.Revive.chunk:type_name -> pstorage.scrub.v1.Chunk
+	5,  // 17: pstorage.scrub.v1.LossChange.suspect:type_name -> pstorage.scrub.v1.Chunk
+	15, // 18: pstorage.scrub.v1.LossChange.update:type_name -> pstorage.scrub.v1.LostChunk
+	15, // 19: pstorage.scrub.v1.LossChange.remove:type_name -> pstorage.scrub.v1.LostChunk
+	34, // 20: pstorage.scrub.v1.LossChange.searched:type_name -> pstorage.scrub.v1.LossChange.Search
+	35, // 21: pstorage.scrub.v1.LossChange.writes_through:type_name -> pstorage.scrub.v1.LossChange.Lease
+	5,  // 22: pstorage.scrub.v1.LossChange.keeping:type_name -> pstorage.scrub.v1.Chunk
+	23, // 23: pstorage.scrub.v1.LossChange.kept:type_name -> pstorage.scrub.v1.KeptBlocks
+	23, // 24: pstorage.scrub.v1.LossChange.rewritten:type_name -> pstorage.scrub.v1.KeptBlocks
+	36, // 25: pstorage.scrub.v1.LossChange.promises:type_name -> pstorage.scrub.v1.LossChange.Promise
+	5,  // 26: pstorage.scrub.v1.LossChange.restore:type_name -> pstorage.scrub.v1.Chunk
+	18, // 27: pstorage.scrub.v1.LossChange.release:type_name -> pstorage.scrub.v1.Aside
+	5,  // 28: pstorage.scrub.v1.KeptBlocks.chunk:type_name -> pstorage.scrub.v1.Chunk
+	22, // 29: pstorage.scrub.v1.KeptBlocks.blocks:type_name -> pstorage.scrub.v1.KeptBlock
+	5,  // 30: pstorage.scrub.v1.Examine.chunk:type_name -> pstorage.scrub.v1.Chunk
+	3,  // 31: pstorage.scrub.v1.Examine.mode:type_name -> pstorage.scrub.v1.Examine.Mode
+	24, // 32: pstorage.scrub.v1.Examine.ranges:type_name -> pstorage.scrub.v1.Range
+	24, // 33: pstorage.scrub.v1.Examine.table:type_name -> pstorage.scrub.v1.Range
+	22, // 34: pstorage.scrub.v1.Examine.kept:type_name -> pstorage.scrub.v1.KeptBlock
+	12, // 35: pstorage.scrub.v1.Examined.contents:type_name -> pstorage.scrub.v1.Content
+	27, // 36: pstorage.scrub.v1.Examined.table:type_name -> pstorage.scrub.v1.Table
+	22, // 37: pstorage.scrub.v1.Examined.kept:type_name -> pstorage.scrub.v1.KeptBlock
+	5,  // 38: pstorage.scrub.v1.Rewrite.chunk:type_name -> pstorage.scrub.v1.Chunk
+	12, // 39: pstorage.scrub.v1.Rewrite.content:type_name -> pstorage.scrub.v1.Content
+	13, // 40: pstorage.scrub.v1.ListDivergencesReply.Entry.divergence:type_name -> pstorage.scrub.v1.Divergence
+	30, // 41: pstorage.scrub.v1.ListDivergencesReply.Entry.snapshots:type_name -> pstorage.scrub.v1.ListDivergencesReply.Entry.SnapshotsEntry
+	12, // 42: pstorage.scrub.v1.Divergence.Version.content:type_name -> pstorage.scrub.v1.Content
+	31, // 43: pstorage.scrub.v1.Divergence.Block.versions:type_name -> pstorage.scrub.v1.Divergence.Version
+	5,  // 44: pstorage.scrub.v1.LossChange.Search.next:type_name -> pstorage.scrub.v1.Chunk
+	4,  // 45: pstorage.scrub.v1.Scrubs.StartScrub:input_type -> pstorage.scrub.v1.Selection
+	4,  // 46: pstorage.scrub.v1.Scrubs.CancelScrub:input_type -> pstorage.scrub.v1.Selection
+	4,  // 47: pstorage.scrub.v1.Scrubs.ListScrubs:input_type -> pstorage.scrub.v1.Selection
+	4,  // 48: pstorage.scrub.v1.Scrubs.ListDivergences:input_type -> pstorage.scrub.v1.Selection
+	5,  // 49: pstorage.scrub.v1.Scrubs.GetDivergence:input_type -> pstorage.scrub.v1.Chunk
+	7,  // 50: pstorage.scrub.v1.Scrubs.ResolveDivergence:input_type -> pstorage.scrub.v1.ResolveRequest
+	4,  // 51: pstorage.scrub.v1.Scrubs.AcknowledgeLoss:input_type -> pstorage.scrub.v1.Selection
+	4,  // 52: pstorage.scrub.v1.Scrubs.ListOutdated:input_type -> pstorage.scrub.v1.Selection
+	4,  // 53: pstorage.scrub.v1.Scrubs.RecoverOutdated:input_type -> pstorage.scrub.v1.Selection
+	10, // 54: pstorage.scrub.v1.Scrubs.StartScrub:output_type -> pstorage.scrub.v1.Run
+	10, // 55: pstorage.scrub.v1.Scrubs.CancelScrub:output_type -> pstorage.scrub.v1.Run
+	11, // 56: pstorage.scrub.v1.Scrubs.ListScrubs:output_type -> pstorage.scrub.v1.State
+	6,  // 57: pstorage.scrub.v1.Scrubs.ListDivergences:output_type -> pstorage.scrub.v1.ListDivergencesReply
+	13, // 58: pstorage.scrub.v1.Scrubs.GetDivergence:output_type -> pstorage.scrub.v1.Divergence
+	8,  // 59: pstorage.scrub.v1.Scrubs.ResolveDivergence:output_type -> pstorage.scrub.v1.ResolveReply
+	9,  // 60: pstorage.scrub.v1.Scrubs.AcknowledgeLoss:output_type -> pstorage.scrub.v1.AcknowledgeReply
+	16, // 61: pstorage.scrub.v1.Scrubs.ListOutdated:output_type -> pstorage.scrub.v1.OutdatedVolumes
+	16, // 62: pstorage.scrub.v1.Scrubs.RecoverOutdated:output_type -> pstorage.scrub.v1.OutdatedVolumes
+	54, // [54:63] is the sub-list for method output_type
+	45, // [45:54] is the sub-list for method input_type
+	45, // [45:45] is the sub-list for extension type_name
+	45, // [45:45] is the sub-list for extension extendee
+	0,  // [0:45] is the sub-list for field type_name
 }
 
 func init() { file_meta_scrubpb_scrub_proto_init() }
@@ -2450,8 +3001,8 @@ func file_meta_scrubpb_scrub_proto_init() {
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_meta_scrubpb_scrub_proto_rawDesc), len(file_meta_scrubpb_scrub_proto_rawDesc)),
-			NumEnums:      3,
-			NumMessages:   28,
+			NumEnums:      4,
+			NumMessages:   33,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

@@ -28,6 +28,8 @@ const (
 	Scrubs_GetDivergence_FullMethodName     = "/pstorage.scrub.v1.Scrubs/GetDivergence"
 	Scrubs_ResolveDivergence_FullMethodName = "/pstorage.scrub.v1.Scrubs/ResolveDivergence"
 	Scrubs_AcknowledgeLoss_FullMethodName   = "/pstorage.scrub.v1.Scrubs/AcknowledgeLoss"
+	Scrubs_ListOutdated_FullMethodName      = "/pstorage.scrub.v1.Scrubs/ListOutdated"
+	Scrubs_RecoverOutdated_FullMethodName   = "/pstorage.scrub.v1.Scrubs/RecoverOutdated"
 )
 
 // ScrubsClient is the client API for Scrubs service.
@@ -48,6 +50,10 @@ type ScrubsClient interface {
 	ResolveDivergence(ctx context.Context, in *ResolveRequest, opts ...grpc.CallOption) (*ResolveReply, error)
 	// AcknowledgeLoss ends the alarm for the lost blocks of a volume, or of all volumes below a directory. It needs level 14.
 	AcknowledgeLoss(ctx context.Context, in *Selection, opts ...grpc.CallOption) (*AcknowledgeReply, error)
+	// ListOutdated lists the volumes, at or below the path, with chunks of which only outdated replicas are left.
+	ListOutdated(ctx context.Context, in *Selection, opts ...grpc.CallOption) (*OutdatedVolumes, error)
+	// RecoverOutdated continues from some of those replicas, and lists what remains. It needs level 16.
+	RecoverOutdated(ctx context.Context, in *Selection, opts ...grpc.CallOption) (*OutdatedVolumes, error)
 }
 
 type scrubsClient struct {
@@ -128,6 +134,26 @@ func (c *scrubsClient) AcknowledgeLoss(ctx context.Context, in *Selection, opts 
 	return out, nil
 }
 
+func (c *scrubsClient) ListOutdated(ctx context.Context, in *Selection, opts ...grpc.CallOption) (*OutdatedVolumes, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(OutdatedVolumes)
+	err := c.cc.Invoke(ctx, Scrubs_ListOutdated_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *scrubsClient) RecoverOutdated(ctx context.Context, in *Selection, opts ...grpc.CallOption) (*OutdatedVolumes, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(OutdatedVolumes)
+	err := c.cc.Invoke(ctx, Scrubs_RecoverOutdated_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
 // ScrubsServer is the server API for Scrubs service.
 // All implementations must embed UnimplementedScrubsServer
 // for forward compatibility.
@@ -146,6 +172,10 @@ type ScrubsServer interface {
 	ResolveDivergence(context.Context, *ResolveRequest) (*ResolveReply, error)
 	// AcknowledgeLoss ends the alarm for the lost blocks of a volume, or of all volumes below a directory. It needs level 14.
 	AcknowledgeLoss(context.Context, *Selection) (*AcknowledgeReply, error)
+	// ListOutdated lists the volumes, at or below the path, with chunks of which only outdated replicas are left.
+	ListOutdated(context.Context, *Selection) (*OutdatedVolumes, error)
+	// RecoverOutdated continues from some of those replicas, and lists what remains. It needs level 16.
+	RecoverOutdated(context.Context, *Selection) (*OutdatedVolumes, error)
 	mustEmbedUnimplementedScrubsServer()
 }
 
@@ -176,6 +206,12 @@ func (UnimplementedScrubsServer) ResolveDivergence(context.Context, *ResolveRequ
 }
 func (UnimplementedScrubsServer) AcknowledgeLoss(context.Context, *Selection) (*AcknowledgeReply, error) {
 	return nil, status.Error(codes.Unimplemented, "method AcknowledgeLoss not implemented")
+}
+func (UnimplementedScrubsServer) ListOutdated(context.Context, *Selection) (*OutdatedVolumes, error) {
+	return nil, status.Error(codes.Unimplemented, "method ListOutdated not implemented")
+}
+func (UnimplementedScrubsServer) RecoverOutdated(context.Context, *Selection) (*OutdatedVolumes, error) {
+	return nil, status.Error(codes.Unimplemented, "method RecoverOutdated not implemented")
 }
 func (UnimplementedScrubsServer) mustEmbedUnimplementedScrubsServer() {}
 func (UnimplementedScrubsServer) testEmbeddedByValue()                {}
@@ -324,6 +360,42 @@ func _Scrubs_AcknowledgeLoss_Handler(srv interface{}, ctx context.Context, dec f
 	return interceptor(ctx, in, info, handler)
 }
 
+func _Scrubs_ListOutdated_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(Selection)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(ScrubsServer).ListOutdated(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Scrubs_ListOutdated_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(ScrubsServer).ListOutdated(ctx, req.(*Selection))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+func _Scrubs_RecoverOutdated_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(Selection)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(ScrubsServer).RecoverOutdated(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Scrubs_RecoverOutdated_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(ScrubsServer).RecoverOutdated(ctx, req.(*Selection))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
 // Scrubs_ServiceDesc is the grpc.ServiceDesc for Scrubs service.
 // It's only intended for direct use with grpc.RegisterService,
 // and not to be introspected or modified (even as a copy)
@@ -358,6 +430,14 @@ var Scrubs_ServiceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "AcknowledgeLoss",
 			Handler:    _Scrubs_AcknowledgeLoss_Handler,
+		},
+		{
+			MethodName: "ListOutdated",
+			Handler:    _Scrubs_ListOutdated_Handler,
+		},
+		{
+			MethodName: "RecoverOutdated",
+			Handler:    _Scrubs_RecoverOutdated_Handler,
 		},
 	},
 	Streams:  []grpc.StreamDesc{},

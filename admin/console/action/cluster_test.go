@@ -49,6 +49,7 @@ var volumeSteps = []step{
 	{form: "place?volume=old/b", code: admin.Invalid, says: "nothing to change"},
 	{form: "place?volume=old/b&replicas=2:1&chunk-size=1M", says: "old/b has replicas=2:1 failure-domain=disk chunk-size=64MiB tier=1"},
 	{form: "place?volume=old/b&replicas=inherit&failure-domain=inherit", says: "old/b has replicas=3:2 failure-domain=host"},
+	{form: "recover-outdated?volume=old/b", says: "no chunks that depend on outdated replicas"},
 	{form: "recover-packed?volume=old/b", says: "no packed data to recover"},
 	{form: "resize?volume=old/b&size=2G", says: "resized old/b to 2G"},
 	{form: "remove?volume=old/b", asks: "Delete volume old/b (2GiB", refuse: true, code: admin.Refused, says: "no changes were made"},

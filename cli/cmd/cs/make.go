@@ -1,5 +1,5 @@
-// Package cs has the commands for chunk servers: make-cs, configure-cs, rm-cs, cs-check, cs-dump
-// and cs-recover.
+// Package cs has the commands for chunk servers: make-cs, configure-cs, rm-cs, cs-check, cs-dump,
+// cs-export and cs-recover.
 package cs
 
 import (

@@ -106,6 +106,9 @@ func TestAStarvedChunkMovesToAHeldServerIfNoOtherHasSpace(t *testing.T) {
 func TestALostChunkIsRecreatedOnAHeldServer(t *testing.T) {
 	play(t, func(t *testing.T, c *scene) {
 		c.heldDown(t, 2)
+		for _, k := range metatest.Keys(c.v.File, chunks) {
+			c.s[2].Lose(k) // so that nothing can be salvaged
+		}
 		c.s[0].Stop()
 		c.s[1].Stop()
 		c.mustRemove(t, metapb.RemoveServersRequest_FORCE, 0, 1)

@@ -2,7 +2,9 @@ package recovery
 
 import (
 	"context"
+	"maps"
 	"math"
+	"slices"
 	"time"
 
 	"pstorage/meta/chunks/placement"
@@ -14,6 +16,9 @@ import (
 // dropped, by force, all servers that had them in sync, and was told what that means. Otherwise
 // every client that uses such a chunk would wait for ever.
 func (e *Engine) replaceLost(ctx context.Context) error {
+	if err := e.tendAsides(ctx); err != nil {
+		return err
+	}
 	if time.Now().Before(e.nextLost) {
 		return nil
 	}
@@ -21,7 +26,7 @@ func (e *Engine) replaceLost(ctx context.Context) error {
 	if err := p.look(p.findLost); err != nil {
 		return err
 	}
-	if len(p.attempts) == 0 {
+	if !slices.ContainsFunc(slices.Collect(maps.Values(p.active)), func(a *attempt) bool { return a.recreate }) {
 		e.nextLost = time.Now().Add(offlineInterval)
 	}
 	p.start(ctx)
@@ -41,7 +46,7 @@ func (p *planner) findLost(v *fsm.View) {
 	}
 }
 
-// lost recreates a chunk if no server that had it in sync can come back.
+// lost salvages or recreates a chunk if no server that had it in sync can come back.
 func (p *planner) lost(k fsm.ChunkKey) {
 	var c fsm.Chunk
 	if p.active[k] != nil || p.clearing[k] || p.pauses.on(k, 0) || !p.view.Chunk(k, &c) {
@@ -54,6 +59,10 @@ func (p *planner) lost(k fsm.ChunkKey) {
 	}
 	f := p.file(k.File)
 	if f == nil {
+		return
+	}
+	if from, found := fsm.OutdatedOf(p.view).Best(&c); found {
+		p.salvage(k, &c, f, from)
 		return
 	}
 	if p.view.Level() < fsm.ParityLevel && len(p.view.Packs().Of(k)) > 0 { // its packs could not be kept
@@ -84,8 +93,28 @@ func (p *planner) anywhere(k fsm.ChunkKey, c *fsm.Chunk, f *fsm.File) (targets [
 	return targets
 }
 
-// recreateLost carries out a batch of attempts to recreate chunks.
+// recreateLost carries out a batch of attempts on chunks that have lost all members.
 func (e *Engine) recreateLost(ctx context.Context, batch []*attempt) {
+	var salvages, rest []*attempt
+	for _, a := range batch {
+		switch {
+		case a.restore != nil:
+			e.work.Go(func() { e.restoreOne(ctx, a); e.Kick() })
+		case a.salvage:
+			salvages = append(salvages, a)
+		default:
+			rest = append(rest, a)
+		}
+	}
+	if len(salvages) > 0 {
+		e.work.Go(func() { e.salvageAll(ctx, salvages); e.Kick() })
+	}
+	if len(rest) > 0 {
+		e.recreate(ctx, rest)
+	}
+}
+
+func (e *Engine) recreate(ctx context.Context, batch []*attempt) {
 	preparations := e.prepare(ctx, batch)
 	good, err := e.replace(ctx, batch)
 	for _, p := range preparations {

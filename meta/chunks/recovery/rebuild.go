@@ -14,6 +14,7 @@ import (
 	"pstorage/meta/metapb"
 	"pstorage/meta/packpb"
 	"pstorage/meta/rules"
+	"pstorage/meta/scrubpb"
 )
 
 const (
@@ -54,6 +55,9 @@ type attempt struct {
 	recreate         bool   // no replica is left: the targets get new ones, with all blocks lost ...
 	path             string // ... in this volume,
 	within           uint64 // of which so many blocks are before its end
+
+	salvage bool           // instead of recreating it, the target keeps what it has completely
+	restore *scrubpb.Aside // or it restores what it has set aside then
 
 	size   replicaSize
 	claims []func(used uint64) // one for each planned target

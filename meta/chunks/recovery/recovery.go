@@ -53,6 +53,8 @@
 //  2. One entry replaces the old replicas by the new ones. It is refused if one of the old servers
 //     can come back.
 //
+// If a former member still has a replica, that is salvaged instead (revive.go).
+//
 // # Moving (moves.go, search.go, rebalance.go; package balance decides)
 //
 // A replica should be elsewhere if its server is released, or if that improves its failure domain,
@@ -181,6 +183,7 @@ type Engine struct {
 	survivors survivors
 	surplus   *checks
 	meter     meter
+	revivals  revivals
 
 	place       fsm.ChunkKey // where the next pass over the watched chunks begins
 	count       int
@@ -211,6 +214,7 @@ func New(l Leader, s *sessions.Registry, log *slog.Logger) *Engine {
 		sweepNow: make(chan struct{}, 1), moves: newMoves(), unmissed: map[uint32]bool{}, meter: meter{began: time.Now()},
 		setbacks: setbacks{files: map[uint64]*failingChunk{}}}
 	e.survivors, e.surplus = survivors{newChecks(maxSurvivorChecks, log, e.Kick), s}, newChecks(2*maxMoves, log, e.Kick)
+	e.revivals.turn = make(chan struct{}, 1)
 	return e
 }
 

@@ -76,7 +76,7 @@ func (m *mover) moveOneOf(full []uint32, k fsm.ChunkKey, c *fsm.Chunk, f *fsm.Fi
 
 // mayOverwrite reports whether a server has no stale replica of the chunk, or one that a rebuild
 // may start from. A replica that is corrupt, or may have the only right version (R22keep), stays.
-func (m *mover) mayOverwrite(k fsm.ChunkKey, c *fsm.Chunk, server uint32) bool {
+func (p *planner) mayOverwrite(k fsm.ChunkKey, c *fsm.Chunk, server uint32) bool {
 	i := slices.IndexFunc(c.Former, func(f fsm.FormerMember) bool { return f.Server == server })
-	return i < 0 || !c.Former[i].Corrupt && m.leader.Compared(m.view, k)
+	return i < 0 || !c.Former[i].Corrupt && p.leader.Compared(p.view, k)
 }

@@ -27,6 +27,7 @@ type Service struct {
 	Losses *loss.Tracker
 	// Continue ends the waits of crashed chunks for servers that are down, and returns their number.
 	Continue func(ctx context.Context, path string) (uint64, error)
+	Outdated Outdated
 	Status   func(error) error // converts errors for gRPC
 }
 

@@ -4683,6 +4683,8 @@ type Change struct {
 	Found         []uint32               `protobuf:"varint,10,rep,packed,name=found,proto3" json:"found,omitempty"`                            // the metadata were recovered, and did not have these servers as in sync ...
 	FoundVersion  uint64                 `protobuf:"varint,11,opt,name=found_version,json=foundVersion,proto3" json:"found_version,omitempty"` // ... at this version, higher than the one above (0: they did not have the chunk)
 	Outdated      bool                   `protobuf:"varint,800,opt,name=outdated,proto3" json:"outdated,omitempty"`                            // with lost: flushed writes may be lost too. The proposer checks the level
+	Revived       uint32                 `protobuf:"varint,980,opt,name=revived,proto3" json:"revived,omitempty"`                              // this former member becomes the only one: with outdated as it is, and otherwise salvaged
+	KeptLayer     uint32                 `protobuf:"varint,981,opt,name=kept_layer,json=keptLayer,proto3" json:"kept_layer,omitempty"`         // with revived and lost_blocks: it has set the layers above this one aside
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -4799,6 +4801,20 @@ func (x *Change) GetOutdated() bool {
 		return x.Outdated
 	}
 	return false
+}
+
+func (x *Change) GetRevived() uint32 {
+	if x != nil {
+		return x.Revived
+	}
+	return 0
+}
+
+func (x *Change) GetKeptLayer() uint32 {
+	if x != nil {
+		return x.KeptLayer
+	}
+	return 0
 }
 
 type CreateServer struct {
@@ -14173,7 +14189,7 @@ const file_meta_fsm_fsmpb_command_proto_rawDesc = "" +
 	"\acreated\x18\x02 \x01(\x03R\acreated\"3\n" +
 	"\x05Heard\x12\x14\n" +
 	"\x05epoch\x18\x01 \x01(\x04R\x05epoch\x12\x14\n" +
-	"\x05layer\x18\x02 \x01(\rR\x05layer\"\xc0\x02\n" +
+	"\x05layer\x18\x02 \x01(\rR\x05layer\"\xfb\x02\n" +
 	"\x06Change\x12\x14\n" +
 	"\x05index\x18\x01 \x01(\rR\x05index\x12\x18\n" +
 	"\aversion\x18\x02 \x01(\x04R\aversion\x12\x12\n" +
@@ -14188,7 +14204,10 @@ const file_meta_fsm_fsmpb_command_proto_rawDesc = "" +
 	"\x05found\x18\n" +
 	" \x03(\rR\x05found\x12#\n" +
 	"\rfound_version\x18\v \x01(\x04R\ffoundVersion\x12\x1b\n" +
-	"\boutdated\x18\xa0\x06 \x01(\bR\boutdated\"\x86\x01\n" +
+	"\boutdated\x18\xa0\x06 \x01(\bR\boutdated\x12\x19\n" +
+	"\arevived\x18\xd4\a \x01(\rR\arevived\x12\x1e\n" +
+	"\n" +
+	"kept_layer\x18\xd5\a \x01(\rR\tkeptLayer\"\x86\x01\n" +
 	"\fCreateServer\x12\x18\n" +
 	"\aaddress\x18\x01 \x01(\tR\aaddress\x12\x12\n" +
 	"\x04host\x18\x02 \x01(\tR\x04host\x12\x18\n" +

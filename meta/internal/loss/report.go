@@ -108,7 +108,7 @@ func (t *Tracker) Conditions(v *fsm.View, add func(health.Condition)) {
 	s := t.summarize(v)
 	for _, id := range s.reported {
 		if d := s.volumes[id]; d.alarms && v.Node(id) != nil {
-			about(id, d.condition(v.Packs().Recoverable(id)))
+			about(id, d.condition(v.Packs().Recoverable(id), fsm.OutdatedOf(v).Restorable(id)))
 		} else if d.uncounted {
 			about(id, health.Condition{Code: catalog.LossSearch, Doubt: true, What: "{is|are} being checked for lost blocks"})
 		}
@@ -126,7 +126,7 @@ func (t *Tracker) Conditions(v *fsm.View, add func(health.Condition)) {
 	}
 	suspect(v.LostWrites().Files(), health.Condition{Code: catalog.WritesLost,
 		What: "{is|are} possibly missing writes that were not flushed, because no replica is known to have kept them. " +
-			"After the loss of a chunk server's journal or directory, flushed ones may be missing too"})
+			"After the loss of a chunk server's journal or directory, or after recover-outdated, flushed ones may be missing too"})
 	suspect(v.LostWrites().Torn(), health.Condition{Code: catalog.TornBlocksKept,
 		What: "{has|have} blocks that failed their checksums after a crash. They were kept as interrupted writes, but may be corrupt"})
 	suspect(v.LostWrites().Unrecorded(), health.Condition{Code: catalog.ChunksUnrecorded,
@@ -145,13 +145,16 @@ func CheckRecorded(v *fsm.View, file uint64) error {
 		"%s has lost chunks that would read as zeros or old data; restore it from a backup"+orAccept, v.Path(volume))
 }
 
-func (d damage) condition(recoverable bool) health.Condition {
+func (d damage) condition(recoverable, restorable bool) health.Condition {
 	c := health.Condition{Code: catalog.BlocksLost,
 		What:   "{has|have} lost data. Reads of the lost blocks fail until they are overwritten",
 		Advice: "restore the data from a backup" + orAccept}
 	if !d.current {
 		c.What = "{has|have} lost data in snapshots only, including " + strings.Join(d.snapshots, ", ")
 		c.Advice = "delete the damaged snapshots" + orAccept
+	}
+	if restorable {
+		c.Advice = `continue with the older data of outdated replicas with "pstorage recover-outdated", ` + c.Advice
 	}
 	if recoverable {
 		c.Advice = `recover the data as it was packed with "pstorage recover-packed", ` + c.Advice
