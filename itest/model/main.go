@@ -248,6 +248,8 @@ func bounds(flags *flag.FlagSet, b *replication.Bounds) {
 	flags.BoolVar(&b.Bypass, "bypass", false, "writes may bypass the journals; requires -journal")
 	flags.BoolVar(&b.Skips, "skips", false, "a flush may skip servers while the chunk is unchanged")
 	flags.BoolVar(&b.Copies, "clean-copies", false, "the copy of a clean replica may leave the activity log")
+	flags.BoolVar(&b.CatchUps, "catch-ups", false, "unverified members catch up in place if the chunk needs them")
+	flags.BoolVar(&b.Replaces, "replaces", false, "a rebuild may begin while a member is down")
 	flags.BoolVar(&b.Losses, "losses", false, "a flush that succeeds vouches for what was acknowledged to its client")
 }
 

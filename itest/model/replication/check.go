@@ -30,6 +30,9 @@ func (m *Model) Violation(s *State) string {
 	if s.fault != 0 {
 		return faults[s.fault]
 	}
+	if m.CatchUps && m.Holders == 2 && s.droppedNeededCopy() {
+		return "one more failed disk loses the chunk, although another replica has every flushed write"
+	}
 	if !s.clean && !s.isIdle() {
 		return ""
 	}

@@ -27,12 +27,21 @@ func (t *turn) client(i int) {
 		}
 		t.write(i)
 		t.read(i)
+	}
+	if t.mayFreeze(&c) {
 		t.snapshot(i)
 		t.show(i)
 	}
 	if c.phase == ready || c.phase == bumping {
 		t.flush(i)
 	}
+}
+
+// mayFreeze reports whether a client can take and flush snapshots. A real one can do so while the
+// chunk waits for a member, which matters only if that member stays.
+func (t *turn) mayFreeze(c *client) bool {
+	waitsForMember := t.CatchUps && c.phase == bumping && !c.compare
+	return c.phase == ready && !c.recovery || waitsForMember
 }
 
 // holds reports whether the client has the lease, according to the metadata servers.
@@ -72,6 +81,9 @@ func (t *turn) grant(n *State, i int) {
 // (R4acks).
 func (t *turn) learn(n *State, c *client) {
 	c.version, c.insync, c.sync = n.version, n.insync, n.sync
+	if c.losses != n.losses && !t.off(R11verified) {
+		c.dirty |= c.members()
+	}
 	c.receive(n.losses)
 	if !t.off(R4acks) {
 		c.acks = 0

@@ -16,6 +16,7 @@ type packer struct {
 	copies  bool // the metadata may be restored from a copy
 	losses  bool // clients are told of losses
 	erases  bool // replicas may lose files
+	renews  bool // unverified members may catch up
 }
 
 // num packs a number with the given width in bits. A number that does not fit is a mistake in the
@@ -119,6 +120,9 @@ func (p *packer) server(v *server) {
 	if p.losses {
 		p.flag(&v.lossRecorded)
 	}
+	if p.renews {
+		p.flag(&v.renewed)
+	}
 	if p.erases {
 		p.flag(&v.erased[0])
 		p.flag(&v.erased[1])
@@ -193,14 +197,14 @@ func (p *packer) used(u *used) {
 
 // Encode implements search.System.
 func (m *Model) Encode(s *State) search.Key {
-	p := packer{journal: m.Journal, losses: m.Losses, copies: m.Restores > 0, erases: m.Erasures > 0}
+	p := packer{journal: m.Journal, losses: m.Losses, copies: m.Restores > 0, erases: m.Erasures > 0, renews: m.CatchUps}
 	p.state(s)
 	return p.key
 }
 
 // Decode implements search.System.
 func (m *Model) Decode(k search.Key) (s State) {
-	p := packer{key: k, reading: true, journal: m.Journal, losses: m.Losses, copies: m.Restores > 0, erases: m.Erasures > 0}
+	p := packer{key: k, reading: true, journal: m.Journal, losses: m.Losses, copies: m.Restores > 0, erases: m.Erasures > 0, renews: m.CatchUps}
 	p.state(&s)
 	return s
 }

@@ -44,7 +44,7 @@ func (t *turn) flush(i int) {
 func (t *turn) beginFlush(i int) {
 	c := t.s.clients[i]
 	wanted := t.s.floor != t.s.safe || c.acked != 0 || c.snap == unflushed
-	if c.phase != ready || !t.s.holds(i) || !wanted {
+	if c.phase != ready && !t.mayFreeze(&c) || !t.s.holds(i) || !wanted {
 		return
 	}
 	n := *t.s
@@ -147,7 +147,7 @@ func (t *turn) syncedEarly(i, j int) {
 	case v.unverified != machineDied || !v.lossRecorded && !t.off(R9early):
 		return
 	}
-	c.round = c.round.without(j)
+	c.round, c.dirty = c.round.without(j), c.dirty|bit(j)
 	t.then(n, "unverified server %d answers %c's flush", uint8(j), letter(i))
 }
 

@@ -37,10 +37,13 @@ func (t *turn) resolveUnverified(j int) {
 		return
 	}
 	n := *t.s
-	if n.goodBeside(j) || t.off(R6confirm) && n.insync&^n.unverified != 0 {
+	switch {
+	case n.goodBeside(j) && t.CatchUps && n.needsCopy(j) && !t.off(R6keep):
+		t.catchUp(j)
+	case n.goodBeside(j), t.off(R6confirm) && n.insync&^n.unverified != 0:
 		n.leave(j)
 		t.then(n, "the MDS drops unverified server %d", uint8(j))
-	} else if t.mayBeSource(j) {
+	case t.mayBeSource(j):
 		t.chooseSource(j)
 	}
 }
@@ -93,8 +96,8 @@ func (t *turn) announceLoss(j int) {
 }
 
 // clear makes an unverified replica the source. It is then sound, synced, and at the next version,
-// so that it serves no client before the others are dropped. Earlier records of its journal do not
-// count any more.
+// so that it serves no client before the others have caught up or left. Earlier records of its
+// journal do not count any more.
 func (t *turn) clear(j int) {
 	for _, block := range t.repaired(j) {
 		n := *t.s

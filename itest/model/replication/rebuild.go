@@ -94,7 +94,7 @@ func (t *turn) join(j int) {
 }
 
 // bumpAll bumps the version of the in-sync replicas, so that they refuse a writer with the old map
-// (R7bump).
+// (R7bump). With Bounds.Replaces, it does not wait for those that are down (R7keep).
 func (t *turn) bumpAll(j int) {
 	r := t.s.rebuild
 	for k, v := range t.s.servers {
@@ -105,7 +105,11 @@ func (t *turn) bumpAll(j int) {
 			t.then(n, "the MDS bumps server %d to version %d", uint8(k), n.version)
 		}
 	}
-	if t.s.insync&^r.bumped == 0 || t.off(R7bump) {
+	left := t.s.insync &^ r.bumped
+	if t.Replaces && r.bumped != 0 {
+		left &^= t.s.absent()
+	}
+	if left == 0 || t.off(R7bump) {
 		n := *t.s
 		n.rebuild.phase, n.rebuild.bumped = mayPull, 0
 		t.then(n, "server %d may pull", uint8(j))
@@ -120,7 +124,9 @@ func (t *turn) pull(j int) {
 	switch r.phase {
 	case mayPull:
 		for k := range t.s.servers {
-			if w := &t.s.servers[k]; t.s.insync.has(k) && t.answers(k) && !w.bad {
+			w := &t.s.servers[k]
+			bumped := w.version >= v.version || t.off(R7bump)
+			if t.s.insync.has(k) && t.answers(k) && !w.bad && bumped {
 				if r.buffer, r.phase = w.value, read; t.Copies {
 					r.bumped = bit(k)
 				}

@@ -27,6 +27,9 @@ const (
 	R6salvage
 	R6trial
 	R6leave
+	R6keep
+	R6renew
+	R6compare
 	R7prepare
 	R7bump
 	R7fresh
@@ -52,6 +55,7 @@ const (
 	R11flush
 	R11wait
 	R11loss
+	R11verified
 	R12forget
 	R12prepare
 	R13heard
@@ -88,6 +92,9 @@ var about = [ruleCount]struct{ name, without string }{
 	R6salvage:    {"R6salvage", "a source takes the blocks of a member that has lost power, and no loss is recorded"},
 	R6trial:      {"R6trial", "members that are down leave a crashed chunk although no other has a good copy of a block"},
 	R6leave:      {"R6leave", "a source is cleared while members that are down have not left"},
+	R6keep:       {"R6keep", "an unverified member is dropped although that leaves a single copy"},
+	R6renew:      {"R6renew", "an unverified member catches up at a version under which it has acknowledged writes"},
+	R6compare:    {"R6compare", "an unverified member serves again without taking the blocks in which it differs"},
 	R7prepare:    {"R7prepare", "a server is made a syncing replica first, and prepares afterwards"},
 	R7bump:       {"R7bump", "the rebuilt replica pulls before all in-sync replicas are bumped to the new version"},
 	R7fresh:      {"R7fresh", "the pull overwrites what the writer has written meanwhile"},
@@ -113,6 +120,7 @@ var about = [ruleCount]struct{ name, without string }{
 	R11flush:     {"R11flush", "a snapshot is shown before it is flushed"},
 	R11wait:      {"R11wait", "a snapshot does not wait for writes in flight"},
 	R11loss:      {"R11loss", "a snapshot is shown although what it holds may have been lost before it was flushed"},
+	R11verified:  {"R11verified", "after a loss, the flush of a snapshot omits an unverified member that had flushed before"},
 	R12forget:    {"R12forget", "a surplus replica is removed first, and the MDS forgets it afterwards"},
 	R12prepare:   {"R12prepare", "a sweep goes on although the replica has been prepared again meanwhile"},
 	R13heard:     {"R13heard", "restored metadata are used before every server has said what it has"},

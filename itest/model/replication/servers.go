@@ -70,7 +70,7 @@ func (t *turn) tear(n State, m message) {
 // crash ends a server's process. Messages on their way to it are lost.
 func (s *State) crash(j int) {
 	v := &s.servers[j]
-	v.up, v.lossRecorded = false, false
+	v.up, v.lossRecorded, v.renewed = false, false, false
 	if v.open {
 		v.unverified = max(v.unverified, processDied)
 	}

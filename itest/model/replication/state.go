@@ -42,6 +42,7 @@ type server struct {
 	role          uint8
 	unverified    uint8
 	lossRecorded  bool  // the unverified replica knows that the loss of unflushed writes is committed
+	renewed       bool  // the chunk's version has risen since the unverified replica came back
 	fence         uint8 // the file's epoch
 	version       uint8
 	value         block // what a read returns, with the journal's records

@@ -14,6 +14,8 @@
 //   - A frozen layer never changes, and is the same on every in-sync replica.
 //   - When the holder has nothing in flight, all in-sync replicas are equal. So they are when the
 //     file counts as closed clean.
+//   - Recovery from a crash does not leave a single copy by dropping one that has every flushed
+//     write.
 //   - Damaged data are never taken as good.
 //   - If a flush succeeds, no write that it covers, and that was acknowledged to the same client,
 //     is lost.
@@ -53,6 +55,8 @@ type Bounds struct {
 	Bypass    bool // writes may bypass the journals
 	Skips     bool // a flush may skip servers while the chunk is unchanged
 	Copies    bool // the copy of a clean replica may leave the activity log
+	CatchUps  bool // an unverified member catches up in place if the chunk needs it; otherwise every catch-up fails
+	Replaces  bool // a rebuild may begin while a member is down
 	Losses    bool // check that a successful flush covers no lost write of its client
 }
 

@@ -68,7 +68,7 @@ func (s *State) serverSum(i int) uint64 {
 		v.log.record[0], v.log.record[1], v.logSynced.record[0], v.logSynced.record[1])
 	all.flags(v.up, v.has, v.open, v.bad, v.fresh[0], v.fresh[1], s.repair.phase != 0 && int(s.repair.target) == i,
 		s.rebuild.phase != noRebuild && int(s.rebuild.target) == i)
-	all.flags(v.log.stale[0], v.log.stale[1], v.logSynced.stale[0], v.logSynced.stale[1], v.lossRecorded, v.erased[0], v.erased[1])
+	all.flags(v.log.stale[0], v.log.stale[1], v.logSynced.stale[0], v.logSynced.stale[1], v.lossRecorded, v.renewed, v.erased[0], v.erased[1])
 	member := uint64(0)
 	for _, m := range s.masks() {
 		member = member<<1 | uint64(*m>>i&1)
