@@ -44,10 +44,8 @@ func (a *attachment) startClear(cmd uint64, m *metapb.ClearUnverified) {
 			defer free()
 		}
 		r := &metapb.Result{Id: cmd, Errors: []string{""}}
-		var kept []*scrubpb.KeptBlock
-		err := a.s.clear(ctx, m, func(layer, block, checksum uint32) {
-			kept = append(kept, &scrubpb.KeptBlock{Layer: layer, Number: block, Checksum: checksum})
-		})
+		found := &scrubpb.Examined{}
+		err := a.s.clear(ctx, m, found)
 		if errors.Is(err, store.ErrUnproven) {
 			a.s.log.Warn("crashed replica has a block without a valid copy", "error", err)
 			r.Left, err = 1, nil
@@ -61,9 +59,10 @@ func (a *attachment) startClear(cmd uint64, m *metapb.ClearUnverified) {
 			a.fail(cmd, err)
 			return
 		}
-		if len(kept) > 0 {
-			r.Examined = &scrubpb.Examined{Kept: keptReader{a.s.engine, id, version}.describe(kept)}
+		if len(found.Kept) > 0 {
+			found.Kept = keptReader{a.s.engine, id, version}.describe(found.Kept)
 		}
+		r.Examined = found
 		a.s.pulls.forget(id)
 		a.s.merger.wanted()
 		a.enqueue(&metapb.FromServer{Message: &metapb.FromServer_Result{Result: r}})
@@ -78,7 +77,8 @@ type clearer interface {
 	Clear(id chunk.ID, how store.Clearing) error
 }
 
-func (s *Server) clear(ctx context.Context, m *metapb.ClearUnverified, guessed func(layer, block, checksum uint32)) error {
+// clear notes in found which blocks it has guessed, and how many it has left corrupt.
+func (s *Server) clear(ctx context.Context, m *metapb.ClearUnverified, found *scrubpb.Examined) error {
 	id, version := chunkOf(m.Chunk), m.Chunk.GetVersion()
 	members := &others{s: s, ctx: ctx, id: id, version: s.versionOf(id, version), addrs: m.Others}
 	defer members.release()
@@ -91,7 +91,10 @@ func (s *Server) clear(ctx context.Context, m *metapb.ClearUnverified, guessed f
 	}
 	how := store.Clearing{Version: version, Unflushed: m.Unflushed, Last: m.Last, LastResort: m.LastResort, ProvenOnly: m.ProvenOnly,
 		Member: members.block, Flushed: m.Flushed, Trial: m.Trial}
-	how.Guessed = guessed
+	how.Guessed = func(layer, block, checksum uint32) {
+		found.Kept = append(found.Kept, &scrubpb.KeptBlock{Layer: layer, Number: block, Checksum: checksum})
+	}
+	how.Corrupt = func(blocks int) { found.CorruptBlocks = uint64(blocks) }
 	for _, addr := range m.Behind {
 		o := &others{s: s, ctx: ctx, id: id, version: members.version, addrs: []string{addr}, flushed: m.Flushed}
 		defer o.release()
@@ -105,18 +108,19 @@ type flushAllower interface {
 	AllowFlush(id chunk.ID, lossRecorded bool) error
 }
 
-// allowFlush ignores errors, after which flushes simply wait for the verification.
+// allowFlush reports the intact replicas for whose verification flushes still wait.
 func (a *attachment) allowFlush(cmd uint64, m *metapb.AllowFlush) {
+	all := slices.Concat(m.Lost, m.Intact)
+	errs := make([]error, len(all))
 	if e, ok := a.s.engine.(flushAllower); ok {
-		all := slices.Concat(m.Lost, m.Intact)
 		_ = fanout.Run(len(all), sharing, func(i int) error {
-			if a.ctx.Err() == nil {
-				_ = e.AllowFlush(chunkOf(all[i]), i < len(m.Lost))
+			if errs[i] = a.ctx.Err(); errs[i] == nil {
+				errs[i] = e.AllowFlush(chunkOf(all[i]), i < len(m.Lost))
 			}
 			return nil
 		})
 	}
-	a.result(cmd, nil)
+	a.quietResult(cmd, errs[len(m.Lost):])
 }
 
 // versionOf returns the highest version at which another replica may have the blocks that this one

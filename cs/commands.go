@@ -116,6 +116,8 @@ func (a *attachment) execute(batch []*metapb.Command) {
 		a.startPull(c.Id, k.Pull)
 	case *metapb.Command_ClearUnverified:
 		a.startClear(c.Id, k.ClearUnverified)
+	case *metapb.Command_CatchUp:
+		a.startCatchUp(c.Id, k.CatchUp)
 	case *metapb.Command_AllowFlush:
 		a.s.wg.Go(func() { a.allowFlush(c.Id, k.AllowFlush) })
 	case *metapb.Command_Verify:
@@ -239,11 +241,20 @@ func (a *attachment) results(batch []*metapb.Command, errs []error) {
 
 // result reports the outcome of a command, with one error per chunk.
 func (a *attachment) result(id uint64, errs []error) {
+	for _, err := range errs {
+		if err != nil {
+			a.s.log.Warn("command failed", "id", id, "error", err)
+		}
+	}
+	a.quietResult(id, errs)
+}
+
+// quietResult is result for errors that are expected.
+func (a *attachment) quietResult(id uint64, errs []error) {
 	r := &metapb.Result{Id: id, Errors: make([]string, len(errs))}
 	for i, err := range errs {
 		if err != nil {
 			r.Errors[i] = err.Error()
-			a.s.log.Warn("command failed", "id", id, "error", err)
 		}
 	}
 	a.enqueue(&metapb.FromServer{Message: &metapb.FromServer_Result{Result: r}})

@@ -4,6 +4,7 @@ import (
 	"errors"
 	"testing"
 
+	"pstorage/cs/chunk"
 	"pstorage/cs/disk/disktest"
 	"pstorage/cs/store"
 	"pstorage/cs/storeapi"
@@ -43,6 +44,16 @@ func (e packless) BumpAll(bumps []store.Bump) (errs []error) {
 		errs = append(errs, e.BumpVersions(b.ID.File, 0, []storeapi.ChunkVersion{{Index: b.ID.Index, Version: b.Version}}))
 	}
 	return errs
+}
+
+// CatchUp implements Engine. The simulator tests it with real stores.
+func (packless) CatchUp(chunk.ID, storeapi.Access, uint32, []uint32, []byte) error {
+	return errors.ErrUnsupported
+}
+
+// FinishCatchUp implements Engine.
+func (packless) FinishCatchUp(chunk.ID, uint64, uint32, store.Other) error {
+	return errors.ErrUnsupported
 }
 
 // ReplicaCount implements Engine.

@@ -48,6 +48,7 @@ type puller struct {
 	a       *attachment
 	cmd     uint64
 	urgent  bool // a client waits to write the chunk
+	inPlace bool // the replica is an unverified member that catches up (catchup.go)
 	id      chunk.ID
 	version uint64
 	layer   uint32
@@ -96,30 +97,18 @@ func (p *puller) run(ctx context.Context, m *metapb.Pull) error {
 	if !p.urgent {
 		defer p.a.s.throttle.work()()
 	}
-	conn, release, err := p.a.s.peers.get(ctx, m.SourceAddress, m.Source)
+	release, err := p.connect(ctx, m)
 	if err != nil {
-		return sourceFailed{err}
-	}
-	defer release()
-	if err := p.a.s.engine.MarkUnlisted(p.id.File, m.Layers); err != nil {
 		return err
 	}
-	if m.SaveCollisions {
-		p.maySave = maxSavedCollisions
-	}
-	p.conn, p.back = conn, make(chan *wire.Call, pullWindow)
-	p.timer = time.NewTimer(sourceTimeout)
-	defer p.timer.Stop()
-	for range pullWindow {
-		p.idle = append(p.idle, &wire.Call{Done: p})
-	}
+	defer release()
 	if err := p.sharePack(ctx, m.Packs, m.Layers); err != nil {
 		return err
 	}
 	if !m.SaveCollisions { // otherwise even clean members may differ
 		p.base = p.history().Base(p.version)
 	}
-	if err := p.follow(ctx, m.Layers); err != nil {
+	if err := p.follow(ctx, m.Layers, p.pullRange); err != nil {
 		return err
 	}
 	if err := p.noteCleanSource(ctx); err != nil {
@@ -136,6 +125,30 @@ func (p *puller) run(ctx context.Context, m *metapb.Pull) error {
 	p.a.enqueue(&metapb.FromServer{Message: &metapb.FromServer_Progress{Progress: &metapb.Progress{Id: p.cmd, Pulled: true}}})
 	return p.sync(ctx)
 }
+
+// connect prepares the calls to the source.
+func (p *puller) connect(ctx context.Context, m *metapb.Pull) (release func(), _ error) {
+	conn, release, err := p.a.s.peers.get(ctx, m.SourceAddress, m.Source)
+	if err != nil {
+		return nil, sourceFailed{err}
+	}
+	if err := p.a.s.engine.MarkUnlisted(p.id.File, m.Layers); err != nil {
+		release()
+		return nil, err
+	}
+	if m.SaveCollisions {
+		p.maySave = maxSavedCollisions
+	}
+	p.conn, p.back = conn, make(chan *wire.Call, pullWindow)
+	p.timer = time.NewTimer(sourceTimeout)
+	for range pullWindow {
+		p.idle = append(p.idle, &wire.Call{Done: p})
+	}
+	return release, nil
+}
+
+// rangeCopier copies the blocks of a range that differ in the layer that is being pulled.
+type rangeCopier func(ctx context.Context, first, n uint32) error
 
 // sync makes the replica durable. When the rebuild is cancelled, sync returns without waiting for
 // the disk: later commands wait for the rebuild to end (pulls.cancel), and the metadata servers
@@ -156,9 +169,9 @@ func (p *puller) sync(ctx context.Context) error {
 // made. Whichever server finds the layer gone reports the layer it was merged into
 // (storeapi.ErrMerged), and the pull starts over with that one. Blocks that are here already are
 // only compared.
-func (p *puller) follow(ctx context.Context, layers []uint32) error {
+func (p *puller) follow(ctx context.Context, layers []uint32, copyRange rangeCopier) error {
 	for {
-		err := p.pull(ctx, layers)
+		err := p.pull(ctx, layers, copyRange)
 		var merged storeapi.ErrMerged
 		if !errors.As(err, &merged) {
 			return err
@@ -179,12 +192,12 @@ func (p *puller) follow(ctx context.Context, layers []uint32) error {
 // pull pulls each layer, or the one it was merged into. The layers merged into it are read as a
 // part of it on both servers, so it does not matter which server has merged them already. Lower
 // layers come first: blocks that the source moves up meanwhile are pulled twice, and never missed.
-func (p *puller) pull(ctx context.Context, layers []uint32) error {
+func (p *puller) pull(ctx context.Context, layers []uint32, copyRange rangeCopier) error {
 	last := uint32(0)
 	for _, layer := range p.a.s.engine.Gone(p.id.File).Standing(layers) {
 		p.layer, p.below, last = layer, layer-last-1, layer
 		for first := uint32(0); first < p.blocks; first += tableStep {
-			if err := p.pullRange(ctx, first, min(tableStep, p.blocks-first)); err != nil {
+			if err := copyRange(ctx, first, min(tableStep, p.blocks-first)); err != nil {
 				return err
 			}
 		}
@@ -244,7 +257,7 @@ func (p *puller) fetch(ctx context.Context, first, n uint32) error {
 	}
 	c := p.call(wire.OpReadLayer, first, n)
 	if len(c.Dst) < int(c.Length) {
-		c.Dst = make([]byte, runBlocks*chunk.BlockSize)
+		c.Dst = make([]byte, max(n, runBlocks)*chunk.BlockSize)
 	}
 	p.conn.Send([]*wire.Call{c})
 	return nil
@@ -277,6 +290,10 @@ func (p *puller) receive(ctx context.Context) error {
 	p.torn, p.load = 0, wire.Load(c.Aux0)
 	packed := chunk.Pack(c.Codes, c.Dst[:c.Length])
 	p.saveCollisions(c, packed)
+	if p.inPlace {
+		p.moved.Add(uint64(len(packed)))
+		return p.a.s.engine.CatchUp(p.id, p.access(), c.Offset, c.Codes, packed)
+	}
 	n, err := p.a.s.engine.Pull(p.id, p.version, p.layer, p.below, c.Offset, c.Codes, packed)
 	p.moved.Add(uint64(n))
 	return err

@@ -3,6 +3,7 @@ package cs
 import (
 	"context"
 	"iter"
+	"slices"
 
 	"pstorage/cs/chunk"
 	"pstorage/cs/storeapi"
@@ -21,20 +22,13 @@ func (p *puller) compare(ctx context.Context, first, n uint32) ([]bool, error) {
 	if err != nil {
 		return nil, err
 	}
-	theirs := p.send(wire.OpTableLayer, first, n)
-	if err := p.awaitOnly(ctx); err != nil {
-		return nil, err
-	}
-	if err := p.outcome(theirs); err != nil {
-		return nil, err
-	}
-	ours := make([]uint32, n)
-	if err := p.a.s.engine.Table(p.id, p.access(), first*chunk.BlockSize, n*chunk.BlockSize, ours, true); err != nil {
+	ours, theirs, err := p.tables(ctx, first, n)
+	if err != nil {
 		return nil, err
 	}
 	need, unsure := make([]bool, n), make([]bool, n)
 	for i, code := range ours {
-		need[i] = code != theirs.Codes[i]
+		need[i] = code != theirs[i]
 		unsure[i] = !need[i] && chunk.HasData(code) && !unchanged.has(i) && !p.a.s.cfg.LeftOut.Has(rules.R23resync)
 	}
 	for from, to := range spans(unsure, runBlocks) {
@@ -49,6 +43,20 @@ func (p *puller) compare(ctx context.Context, first, n uint32) ([]bool, error) {
 		}
 	}
 	return need, nil
+}
+
+// tables returns the codes of a range here and at the source.
+func (p *puller) tables(ctx context.Context, first, n uint32) (ours, theirs []uint32, _ error) {
+	c := p.send(wire.OpTableLayer, first, n)
+	if err := p.awaitOnly(ctx); err != nil {
+		return nil, nil, err
+	}
+	if err := p.outcome(c); err != nil {
+		return nil, nil, err
+	}
+	ours = make([]uint32, n)
+	err := p.a.s.engine.Table(p.id, p.access(), first*chunk.BlockSize, n*chunk.BlockSize, ours, true)
+	return ours, slices.Clone(c.Codes), err
 }
 
 // spans yields ranges of at most limit elements that together cover all true ones.
@@ -119,7 +127,7 @@ func (p *puller) saveCollisions(c *wire.Call, packed []byte) {
 
 // access is for reading the layer that is being pulled from the local replica.
 func (p *puller) access() storeapi.Access {
-	return storeapi.Access{Version: p.version, Layer: p.layer, Below: p.below, Peer: true}
+	return storeapi.Access{Version: p.version, Layer: p.layer, Below: p.below, Peer: true, CatchUp: p.inPlace}
 }
 
 // send sends a request that returns no data.

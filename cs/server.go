@@ -48,6 +48,10 @@ type Engine interface {
 	// SyncReplica makes a syncing replica of exactly this version durable, with all blocks that were
 	// pulled or written.
 	SyncReplica(id chunk.ID, version uint64) error
+	// CatchUp stores blocks of a sound member in an unverified one, and FinishCatchUp makes that
+	// sound.
+	CatchUp(id chunk.ID, a storeapi.Access, off uint32, codes []uint32, data []byte) error
+	FinishCatchUp(id chunk.ID, version uint64, unflushed uint32, member store.Other) error
 	// Quarantine marks a replica as bad. It becomes stale, is not used as the base of a rebuild, and
 	// its files are set aside when it is removed (R10).
 	Quarantine(id chunk.ID) error

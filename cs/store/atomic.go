@@ -55,7 +55,7 @@ func (s *Store) WriteAtomic(id chunk.ID, a storeapi.Access, off uint32, codes []
 			return chunkError(id, err)
 		}
 	}
-	return chunkError(id, s.replace(l, in))
+	return chunkError(id, s.replace(l, in, forData))
 }
 
 // enterAlone is enter, but returns with r.mu held exclusively, and no sync of the layer in
@@ -91,11 +91,11 @@ func (s *Store) enterAlone(r *replica, a storeapi.Access, p span, codes []uint32
 // and the intent stays: should the process end before the failure is recorded, the blocks are still
 // whole after the next start. If the database fails, the replica has failed too. The database may
 // have the intent, which would undo later writes.
-func (s *Store) replace(l *layer, in intent) error {
+func (s *Store) replace(l *layer, in intent, why purpose) error {
 	if s.options.LeftOut.Has(rules.Atomic) {
 		return s.replaceInParts(l, in)
 	}
-	if err := s.makeRoom(l, in); err != nil {
+	if err := s.makeRoom(l, in, why); err != nil {
 		return err
 	}
 	key := idKey(kindIntent, l.r.id)
@@ -117,7 +117,7 @@ func (s *Store) replace(l *layer, in intent) error {
 
 // makeRoom allocates the space that the write needs, without visible effect: it writes the data of
 // blocks that have none yet, and the part of the table as it is.
-func (s *Store) makeRoom(l *layer, in intent) error {
+func (s *Store) makeRoom(l *layer, in intent, why purpose) error {
 	if _, free, err := s.fs.Space(s.dir); err != nil || len(in.data) > spareIntent && free < uint64(2*len(in.data)) {
 		return diskError(cmp.Or(err, error(storeapi.ErrNoSpace)))
 	}
@@ -127,7 +127,7 @@ func (s *Store) makeRoom(l *layer, in intent) error {
 			fresh++
 		}
 	}
-	if err := s.space.take(fresh*chunk.BlockSize, forData); err != nil {
+	if err := s.space.take(fresh*chunk.BlockSize, why); err != nil {
 		return err
 	}
 	err := s.fillRoom(l, in)

@@ -135,8 +135,8 @@
 //   - Each operation that syncs files to make them durable for a caller syncs the journal too.
 //     Otherwise an older record that is durable could outlive a newer one that is not.
 //   - Giving a block up as lost is recorded like any change, so older records do not bring it back.
-//   - Clearing a replica (ClearUnverified) needs no record: an unverified replica takes no writes,
-//     and the journal was emptied when the store was opened.
+//   - Clearing a replica (ClearUnverified) needs no record: the journal was emptied when the store
+//     was opened, and an unverified replica has taken only the valid blocks of a catch-up since.
 //   - Open empties the journal when all files are durable. If a file cannot be written or synced,
 //     Open applies its records again, and rewrites the whole file (R8), before it gives up the
 //     replica.

@@ -22,7 +22,7 @@ func (s *Store) ReadLayer(id chunk.ID, a storeapi.Access, off, length uint32, co
 // match become absent.
 func (s *Store) Table(id chunk.ID, a storeapi.Access, off, length uint32, codes []uint32, alone bool) error {
 	p := span{off, length}
-	if a.Peer && alone {
+	if a.Peer && alone && !a.CatchUp {
 		if r := s.lookup(id); r != nil {
 			if err := s.verifyBase(r, a, p); err != nil {
 				return chunkError(id, err)

@@ -44,7 +44,7 @@ func (s *Store) replaceIf(id chunk.ID, a storeapi.Access, in intent, wanted func
 	defer s.release(room)
 	s.intents <- struct{}{}
 	defer func() { <-s.intents }()
-	l, err := s.enterAnyLayer(r, a, p)
+	l, err := s.enterLayer(r, a, p, r.admitReplacement)
 	if err != nil {
 		return chunkError(id, err)
 	}
@@ -57,16 +57,17 @@ func (s *Store) replaceIf(id chunk.ID, a storeapi.Access, in intent, wanted func
 	}
 	agreed, err := wanted(codes, data)
 	if agreed {
-		err = s.replace(l, in)
+		err = s.replace(l, in, forData)
 	}
 	return chunkError(id, err)
 }
 
-// enterAnyLayer is enterAlone for a layer that may be frozen. The layers below it are ready too.
-func (s *Store) enterAnyLayer(r *replica, a storeapi.Access, p span) (*layer, error) {
+// enterLayer is enterAlone for a layer that may be frozen. The layers below it are ready too. It
+// calls admit with r.mu held.
+func (s *Store) enterLayer(r *replica, a storeapi.Access, p span, admit func(storeapi.Access, span) error) (*layer, error) {
 	for {
 		r.mu.RLock()
-		l, err := r.layer(a.Layer), r.admitReplacement(a, p)
+		l, err := r.layer(a.Layer), admit(a, p)
 		r.mu.RUnlock()
 		if err == nil {
 			err = s.open(r, 0)
@@ -85,7 +86,7 @@ func (s *Store) enterAnyLayer(r *replica, a storeapi.Access, p span) (*layer, er
 		}
 		l.sync.running.Lock()
 		r.mu.Lock()
-		unchanged := r.admitReplacement(a, p) == nil && l == r.layer(a.Layer)
+		unchanged := admit(a, p) == nil && l == r.layer(a.Layer)
 		if unchanged && ready(r.chain(a.Layer)) && r.log.open.Load() {
 			r.noteWrite(p)
 			return l, nil

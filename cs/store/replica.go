@@ -126,6 +126,8 @@ func (r *replica) check(a storeapi.Access, u use) error {
 		return storeapi.ErrIO
 	case r.state == Stale:
 		return storeapi.ErrStaleReplica
+	case a.CatchUp:
+		return r.checkCatchUp(a)
 	case r.unverified != Sound && r.rebuild == nil && !(a.Unverified && u == useRead):
 		return storeapi.ErrUnverified
 	case a.Version != r.version && !r.file.left.Has(rules.R2version):

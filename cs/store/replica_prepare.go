@@ -235,7 +235,7 @@ func (s *Store) prepareFiles(w *preparing) error {
 		}
 		w.rec.layers = withLayer(w.rec.layers, top)
 	}
-	if err := s.admitReplica(w.p); err != nil {
+	if err := s.admitReplica(w); err != nil {
 		return err
 	}
 	f, directory, err := s.createFile(chunk.Header{ID: w.r.id, Layer: top, Blocks: w.p.Blocks}, w.p.Lost)
@@ -253,10 +253,13 @@ func (s *Store) prepareFiles(w *preparing) error {
 	return nil
 }
 
-// admitReplica returns an error if there is no space for the file of a new replica.
-func (s *Store) admitReplica(p Preparation) error {
-	if p.ForDiscard {
+// admitReplica returns an error if there is no space for the new file of a replica.
+func (s *Store) admitReplica(w *preparing) error {
+	switch {
+	case w.p.ForDiscard:
 		return s.space.claim(chunk.HeaderSize, forDiscard)
+	case w.base: // the resync may need nothing else
+		return s.space.claim(chunk.HeaderSize, forUpkeep)
 	}
 	return s.space.left()
 }

@@ -17,6 +17,8 @@ import (
 
 // Store is the Engine on one disk.
 type Store struct {
+	catchUps
+
 	fs      disk.FS
 	dir     string
 	options Options
@@ -227,6 +229,7 @@ func newStore(fsys disk.FS, dir string, o Options) *Store {
 		intents:     make(chan struct{}, atomicWrites), mergeLast: mergeLast, mergeEarly: mergeEarly,
 		files: map[uint64]*file{},
 	}
+	s.catchUps = catchUps{s}
 	if s.logger == nil {
 		s.logger = slog.New(slog.DiscardHandler)
 	}

@@ -31,6 +31,8 @@ type Clearing struct {
 	// Guessed, if set, is called for each block whose content is guessed, with the checksum that it
 	// failed.
 	Guessed func(layer, block, checksum uint32)
+	// Corrupt, if set, is called if the replica becomes the source although some blocks stay corrupt.
+	Corrupt func(blocks int)
 }
 
 // Clear is ClearUnverified with options.
@@ -74,6 +76,9 @@ func (s *Store) Clear(id chunk.ID, how Clearing) error {
 	err := s.admitted(r, how.Version)
 	if err == nil && corrupt > 0 {
 		s.reportBad(r, fmt.Sprintf("crash recovery has left %d corrupt blocks", corrupt), true)
+		if how.Corrupt != nil {
+			how.Corrupt(corrupt)
+		}
 	}
 	return chunkError(id, err)
 }

@@ -12,6 +12,7 @@ type Access struct {
 	Layer      uint32
 	Peer       bool   // from a chunk server: the version is compared, the epoch is not
 	Unverified bool   // reads may use an unverified replica: the reader verifies each block
+	CatchUp    bool   // for the server's own catch-up of an unverified replica, which no other replica admits
 	Below      uint32 // for reads of one layer: how many layers right below it were merged into it, here or elsewhere
 	Frozen     bool   // reads of a layer that takes no writes any more: the version is compared, the epoch is not
 	Clone      bool   // changes of a clone, whose absent blocks may show data of its parent, which are not here

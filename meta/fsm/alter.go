@@ -98,7 +98,7 @@ func (tx *txn) alterChunk(k ChunkKey, old *Chunk, ch *fsmpb.Change, p Policy) (C
 	if ch.Lost {
 		next.Losses++
 	}
-	if members || ch.Lost { // clients send again what was acknowledged under the earlier version, if they have not heard of that yet (R4acks)
+	if members || ch.Lost || ch.Renew { // clients send again what was acknowledged under the earlier version, if they have not heard of that yet (R4acks)
 		next.Version++
 	}
 	tx.putChunk(k, old, &next, p)

@@ -106,6 +106,8 @@ const (
 	NVMeLevel = 15
 	// DegradedScrubLevel: scrubs count the chunks that lacked a replica (Run.degraded).
 	DegradedScrubLevel = 15
+	// RenewLevel: a chunk's version can rise while its members stay (Change.renew).
+	RenewLevel = 16
 )
 
 // LevelOf returns the level that a cluster needs for a command. Recovered.skip needs none: the
@@ -165,6 +167,9 @@ func alterLevel(c *fsmpb.Alter) (level uint64) {
 		for _, ch := range f.GetChanges() {
 			if ch.GetRevived() != 0 || ch.GetKeptLayer() != 0 {
 				return RevivalLevel
+			}
+			if ch.GetRenew() {
+				return RenewLevel
 			}
 			if ch.GetOutdated() {
 				level = OutdatedLevel

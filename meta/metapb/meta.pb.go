@@ -4466,10 +4466,11 @@ type DropRequest struct {
 	Server        uint32                 `protobuf:"varint,4,opt,name=server,proto3" json:"server,omitempty"`
 	Indices       []uint32               `protobuf:"varint,5,rep,packed,name=indices,proto3" json:"indices,omitempty"`
 	All           bool                   `protobuf:"varint,6,opt,name=all,proto3" json:"all,omitempty"`
-	Reason        string                 `protobuf:"bytes,7,opt,name=reason,proto3" json:"reason,omitempty"`             // for the event log: "connection refused", "fsync: input/output error", ...
-	Corrupt       bool                   `protobuf:"varint,8,opt,name=corrupt,proto3" json:"corrupt,omitempty"`          // the replica failed a checksum: it is kept for inspection, not used as a base
-	Needed        []uint32               `protobuf:"varint,750,rep,packed,name=needed,proto3" json:"needed,omitempty"`   // with all, if any: the holder can continue once these chunks have dropped the server, so the others may keep it
-	Replace       []uint32               `protobuf:"varint,880,rep,packed,name=replace,proto3" json:"replace,omitempty"` // with ReasonSlow: chunks in use that need another replica before they can drop the server
+	Reason        string                 `protobuf:"bytes,7,opt,name=reason,proto3" json:"reason,omitempty"`                           // for the event log: "connection refused", "fsync: input/output error", ...
+	Corrupt       bool                   `protobuf:"varint,8,opt,name=corrupt,proto3" json:"corrupt,omitempty"`                        // the replica failed a checksum: it is kept for inspection, not used as a base
+	Needed        []uint32               `protobuf:"varint,750,rep,packed,name=needed,proto3" json:"needed,omitempty"`                 // with all, if any: the holder can continue once these chunks have dropped the server, so the others may keep it
+	Replace       []uint32               `protobuf:"varint,880,rep,packed,name=replace,proto3" json:"replace,omitempty"`               // with ReasonSlow: chunks in use that need another replica before they can drop the server
+	MayRepair     bool                   `protobuf:"varint,900,opt,name=may_repair,json=mayRepair,proto3" json:"may_repair,omitempty"` // with corrupt: no write waits for the drop, so the leader may have the replicas repaired instead
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -4574,10 +4575,18 @@ func (x *DropRequest) GetReplace() []uint32 {
 	return nil
 }
 
+func (x *DropRequest) GetMayRepair() bool {
+	if x != nil {
+		return x.MayRepair
+	}
+	return false
+}
+
 type DropReply struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Dropped       []*Chunk               `protobuf:"bytes,1,rep,name=dropped,proto3" json:"dropped,omitempty"`
 	Refused       []*Chunk               `protobuf:"bytes,2,rep,name=refused,proto3" json:"refused,omitempty"`
+	Repairing     []uint32               `protobuf:"varint,900,rep,packed,name=repairing,proto3" json:"repairing,omitempty"` // chunks that keep the server, and about which the holder need not ask again
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -4622,6 +4631,13 @@ func (x *DropReply) GetDropped() []*Chunk {
 func (x *DropReply) GetRefused() []*Chunk {
 	if x != nil {
 		return x.Refused
+	}
+	return nil
+}
+
+func (x *DropReply) GetRepairing() []uint32 {
+	if x != nil {
+		return x.Repairing
 	}
 	return nil
 }
@@ -13466,6 +13482,7 @@ type Command struct {
 	//	*Command_Merge
 	//	*Command_AllowFlush
 	//	*Command_Revive
+	//	*Command_CatchUp
 	//	*Command_Pack
 	//	*Command_PrepareLost
 	Command       isCommand_Command `protobuf_oneof:"command"`
@@ -13652,6 +13669,15 @@ func (x *Command) GetRevive() *scrubpb.Revive {
 	return nil
 }
 
+func (x *Command) GetCatchUp() *CatchUp {
+	if x != nil {
+		if x, ok := x.Command.(*Command_CatchUp); ok {
+			return x.CatchUp
+		}
+	}
+	return nil
+}
+
 func (x *Command) GetPack() *packpb.Order {
 	if x != nil {
 		if x, ok := x.Command.(*Command_Pack); ok {
@@ -13734,6 +13760,10 @@ type Command_Revive struct {
 	Revive *scrubpb.Revive `protobuf:"bytes,980,opt,name=revive,proto3,oneof"`
 }
 
+type Command_CatchUp struct {
+	CatchUp *CatchUp `protobuf:"bytes,900,opt,name=catch_up,json=catchUp,proto3,oneof"`
+}
+
 type Command_Pack struct {
 	Pack *packpb.Order `protobuf:"bytes,42,opt,name=pack,proto3,oneof"`
 }
@@ -13771,6 +13801,8 @@ func (*Command_Merge) isCommand_Command() {}
 func (*Command_AllowFlush) isCommand_Command() {}
 
 func (*Command_Revive) isCommand_Command() {}
+
+func (*Command_CatchUp) isCommand_Command() {}
 
 func (*Command_Pack) isCommand_Command() {}
 
@@ -14398,7 +14430,62 @@ func (x *ClearUnverified) GetTrial() bool {
 	return false
 }
 
+// CatchUp makes an unverified member equal to a sound one, and then sound (R6keep). Both have the version already.
+// unflushed is as in ClearUnverified. After an error, the replica is still an unverified member.
+type CatchUp struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Pull          *Pull                  `protobuf:"bytes,1,opt,name=pull,proto3" json:"pull,omitempty"`
+	Unflushed     uint32                 `protobuf:"varint,2,opt,name=unflushed,proto3" json:"unflushed,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *CatchUp) Reset() {
+	*x = CatchUp{}
+	mi := &file_meta_metapb_meta_proto_msgTypes[178]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *CatchUp) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*CatchUp) ProtoMessage() {}
+
+func (x *CatchUp) ProtoReflect() protoreflect.Message {
+	mi := &file_meta_metapb_meta_proto_msgTypes[178]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use CatchUp.ProtoReflect.Descriptor instead.
+func (*CatchUp) Descriptor() ([]byte, []int) {
+	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{178}
+}
+
+func (x *CatchUp) GetPull() *Pull {
+	if x != nil {
+		return x.Pull
+	}
+	return nil
+}
+
+func (x *CatchUp) GetUnflushed() uint32 {
+	if x != nil {
+		return x.Unflushed
+	}
+	return 0
+}
+
 // AllowFlush lets flushes pass replicas that await verification (R9early). A server below 0.5 refuses it.
+// The Result has an error for each intact replica that still holds flushes up.
 type AllowFlush struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Lost          []*ChunkAt             `protobuf:"bytes,1,rep,name=lost,proto3" json:"lost,omitempty"`     // the loss of their unflushed writes is committed
@@ -14409,7 +14496,7 @@ type AllowFlush struct {
 
 func (x *AllowFlush) Reset() {
 	*x = AllowFlush{}
-	mi := &file_meta_metapb_meta_proto_msgTypes[178]
+	mi := &file_meta_metapb_meta_proto_msgTypes[179]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -14421,7 +14508,7 @@ func (x *AllowFlush) String() string {
 func (*AllowFlush) ProtoMessage() {}
 
 func (x *AllowFlush) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_metapb_meta_proto_msgTypes[178]
+	mi := &file_meta_metapb_meta_proto_msgTypes[179]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -14434,7 +14521,7 @@ func (x *AllowFlush) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AllowFlush.ProtoReflect.Descriptor instead.
 func (*AllowFlush) Descriptor() ([]byte, []int) {
-	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{178}
+	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{179}
 }
 
 func (x *AllowFlush) GetLost() []*ChunkAt {
@@ -14464,7 +14551,7 @@ type Verify struct {
 
 func (x *Verify) Reset() {
 	*x = Verify{}
-	mi := &file_meta_metapb_meta_proto_msgTypes[179]
+	mi := &file_meta_metapb_meta_proto_msgTypes[180]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -14476,7 +14563,7 @@ func (x *Verify) String() string {
 func (*Verify) ProtoMessage() {}
 
 func (x *Verify) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_metapb_meta_proto_msgTypes[179]
+	mi := &file_meta_metapb_meta_proto_msgTypes[180]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -14489,7 +14576,7 @@ func (x *Verify) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Verify.ProtoReflect.Descriptor instead.
 func (*Verify) Descriptor() ([]byte, []int) {
-	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{179}
+	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{180}
 }
 
 func (x *Verify) GetChunks() []*ChunkAt {
@@ -14529,7 +14616,7 @@ type Mend struct {
 
 func (x *Mend) Reset() {
 	*x = Mend{}
-	mi := &file_meta_metapb_meta_proto_msgTypes[180]
+	mi := &file_meta_metapb_meta_proto_msgTypes[181]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -14541,7 +14628,7 @@ func (x *Mend) String() string {
 func (*Mend) ProtoMessage() {}
 
 func (x *Mend) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_metapb_meta_proto_msgTypes[180]
+	mi := &file_meta_metapb_meta_proto_msgTypes[181]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -14554,7 +14641,7 @@ func (x *Mend) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Mend.ProtoReflect.Descriptor instead.
 func (*Mend) Descriptor() ([]byte, []int) {
-	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{180}
+	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{181}
 }
 
 func (x *Mend) GetChunk() *ChunkAt {
@@ -14608,7 +14695,7 @@ type Merge struct {
 
 func (x *Merge) Reset() {
 	*x = Merge{}
-	mi := &file_meta_metapb_meta_proto_msgTypes[181]
+	mi := &file_meta_metapb_meta_proto_msgTypes[182]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -14620,7 +14707,7 @@ func (x *Merge) String() string {
 func (*Merge) ProtoMessage() {}
 
 func (x *Merge) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_metapb_meta_proto_msgTypes[181]
+	mi := &file_meta_metapb_meta_proto_msgTypes[182]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -14633,7 +14720,7 @@ func (x *Merge) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Merge.ProtoReflect.Descriptor instead.
 func (*Merge) Descriptor() ([]byte, []int) {
-	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{181}
+	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{182}
 }
 
 func (x *Merge) GetFile() uint64 {
@@ -14690,7 +14777,7 @@ type Result struct {
 
 func (x *Result) Reset() {
 	*x = Result{}
-	mi := &file_meta_metapb_meta_proto_msgTypes[182]
+	mi := &file_meta_metapb_meta_proto_msgTypes[183]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -14702,7 +14789,7 @@ func (x *Result) String() string {
 func (*Result) ProtoMessage() {}
 
 func (x *Result) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_metapb_meta_proto_msgTypes[182]
+	mi := &file_meta_metapb_meta_proto_msgTypes[183]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -14715,7 +14802,7 @@ func (x *Result) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Result.ProtoReflect.Descriptor instead.
 func (*Result) Descriptor() ([]byte, []int) {
-	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{182}
+	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{183}
 }
 
 func (x *Result) GetId() uint64 {
@@ -14800,7 +14887,7 @@ type Progress struct {
 
 func (x *Progress) Reset() {
 	*x = Progress{}
-	mi := &file_meta_metapb_meta_proto_msgTypes[183]
+	mi := &file_meta_metapb_meta_proto_msgTypes[184]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -14812,7 +14899,7 @@ func (x *Progress) String() string {
 func (*Progress) ProtoMessage() {}
 
 func (x *Progress) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_metapb_meta_proto_msgTypes[183]
+	mi := &file_meta_metapb_meta_proto_msgTypes[184]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -14825,7 +14912,7 @@ func (x *Progress) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Progress.ProtoReflect.Descriptor instead.
 func (*Progress) Descriptor() ([]byte, []int) {
-	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{183}
+	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{184}
 }
 
 func (x *Progress) GetId() uint64 {
@@ -15294,7 +15381,7 @@ const file_meta_metapb_meta_proto_rawDesc = "" +
 	"\aawaited\x18\x06 \x01(\rR\aawaited\"t\n" +
 	"\rAllocateReply\x12/\n" +
 	"\x06chunks\x18\x01 \x03(\v2\x17.pstorage.meta.v1.ChunkR\x06chunks\x122\n" +
-	"\aservers\x18\x02 \x03(\v2\x18.pstorage.meta.v1.ServerR\aservers\"\x93\x02\n" +
+	"\aservers\x18\x02 \x03(\v2\x18.pstorage.meta.v1.ServerR\aservers\"\xb3\x02\n" +
 	"\vDropRequest\x120\n" +
 	"\x06client\x18\x01 \x01(\v2\x18.pstorage.meta.v1.ClientR\x06client\x12\x12\n" +
 	"\x04file\x18\x02 \x01(\x04R\x04file\x12\x14\n" +
@@ -15305,10 +15392,13 @@ const file_meta_metapb_meta_proto_rawDesc = "" +
 	"\x06reason\x18\a \x01(\tR\x06reason\x12\x18\n" +
 	"\acorrupt\x18\b \x01(\bR\acorrupt\x12\x17\n" +
 	"\x06needed\x18\xee\x05 \x03(\rR\x06needed\x12\x19\n" +
-	"\areplace\x18\xf0\x06 \x03(\rR\areplace\"q\n" +
+	"\areplace\x18\xf0\x06 \x03(\rR\areplace\x12\x1e\n" +
+	"\n" +
+	"may_repair\x18\x84\a \x01(\bR\tmayRepair\"\x90\x01\n" +
 	"\tDropReply\x121\n" +
 	"\adropped\x18\x01 \x03(\v2\x17.pstorage.meta.v1.ChunkR\adropped\x121\n" +
-	"\arefused\x18\x02 \x03(\v2\x17.pstorage.meta.v1.ChunkR\arefused\"\xd1\x01\n" +
+	"\arefused\x18\x02 \x03(\v2\x17.pstorage.meta.v1.ChunkR\arefused\x12\x1d\n" +
+	"\trepairing\x18\x84\a \x03(\rR\trepairing\"\xd1\x01\n" +
 	"\fSpaceRequest\x12\x14\n" +
 	"\x05files\x18\x01 \x03(\x04R\x05files\x12>\n" +
 	"\tplacement\x18\x02 \x01(\v2 .pstorage.meta.v1.PlacementQueryR\tplacement\x123\n" +
@@ -16102,7 +16192,7 @@ const file_meta_metapb_meta_proto_rawDesc = "" +
 	"\x04file\x18\x01 \x01(\x04R\x04file\x12\x14\n" +
 	"\x05index\x18\x02 \x01(\rR\x05index\x12\x18\n" +
 	"\aversion\x18\x03 \x01(\x04R\aversion\x12\x18\n" +
-	"\acorrupt\x18\x19 \x01(\bR\acorrupt\"\xe1\a\n" +
+	"\acorrupt\x18\x19 \x01(\bR\acorrupt\"\x9a\b\n" +
 	"\aCommand\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x04R\x02id\x125\n" +
 	"\aprepare\x18\x02 \x01(\v2\x19.pstorage.meta.v1.PrepareH\x00R\aprepare\x12E\n" +
@@ -16120,7 +16210,8 @@ const file_meta_metapb_meta_proto_rawDesc = "" +
 	"\x05merge\x18( \x01(\v2\x17.pstorage.meta.v1.MergeH\x00R\x05merge\x12@\n" +
 	"\vallow_flush\x18\xee\x05 \x01(\v2\x1c.pstorage.meta.v1.AllowFlushH\x00R\n" +
 	"allowFlush\x124\n" +
-	"\x06revive\x18\xd4\a \x01(\v2\x19.pstorage.scrub.v1.ReviveH\x00R\x06revive\x12-\n" +
+	"\x06revive\x18\xd4\a \x01(\v2\x19.pstorage.scrub.v1.ReviveH\x00R\x06revive\x127\n" +
+	"\bcatch_up\x18\x84\a \x01(\v2\x19.pstorage.meta.v1.CatchUpH\x00R\acatchUp\x12-\n" +
 	"\x04pack\x18* \x01(\v2\x17.pstorage.pack.v1.OrderH\x00R\x04pack\x12>\n" +
 	"\fprepare_lost\x18) \x01(\v2\x19.pstorage.meta.v1.PrepareH\x00R\vprepareLostB\t\n" +
 	"\acommand\"A\n" +
@@ -16172,7 +16263,10 @@ const file_meta_metapb_meta_proto_rawDesc = "" +
 	"\aflushed\x18\x8e\x06 \x01(\rR\aflushed\x12 \n" +
 	"\vlast_resort\x18\x8f\x06 \x01(\bR\n" +
 	"lastResort\x12\x15\n" +
-	"\x05trial\x18\xa0\x06 \x01(\bR\x05trial\"n\n" +
+	"\x05trial\x18\xa0\x06 \x01(\bR\x05trial\"S\n" +
+	"\aCatchUp\x12*\n" +
+	"\x04pull\x18\x01 \x01(\v2\x16.pstorage.meta.v1.PullR\x04pull\x12\x1c\n" +
+	"\tunflushed\x18\x02 \x01(\rR\tunflushed\"n\n" +
 	"\n" +
 	"AllowFlush\x12-\n" +
 	"\x04lost\x18\x01 \x03(\v2\x19.pstorage.meta.v1.ChunkAtR\x04lost\x121\n" +
@@ -16295,7 +16389,7 @@ func file_meta_metapb_meta_proto_rawDescGZIP() []byte {
 }
 
 var file_meta_metapb_meta_proto_enumTypes = make([]protoimpl.EnumInfo, 5)
-var file_meta_metapb_meta_proto_msgTypes = make([]protoimpl.MessageInfo, 194)
+var file_meta_metapb_meta_proto_msgTypes = make([]protoimpl.MessageInfo, 195)
 var file_meta_metapb_meta_proto_goTypes = []any{
 	(FileInfo_CacheState)(0),         // 0: pstorage.meta.v1.FileInfo.CacheState
 	(Server_State)(0),                // 1: pstorage.meta.v1.Server.State
@@ -16480,40 +16574,41 @@ var file_meta_metapb_meta_proto_goTypes = []any{
 	(*CancelPull)(nil),               // 180: pstorage.meta.v1.CancelPull
 	(*Promote)(nil),                  // 181: pstorage.meta.v1.Promote
 	(*ClearUnverified)(nil),          // 182: pstorage.meta.v1.ClearUnverified
-	(*AllowFlush)(nil),               // 183: pstorage.meta.v1.AllowFlush
-	(*Verify)(nil),                   // 184: pstorage.meta.v1.Verify
-	(*Mend)(nil),                     // 185: pstorage.meta.v1.Mend
-	(*Merge)(nil),                    // 186: pstorage.meta.v1.Merge
-	(*Result)(nil),                   // 187: pstorage.meta.v1.Result
-	(*Progress)(nil),                 // 188: pstorage.meta.v1.Progress
-	nil,                              // 189: pstorage.meta.v1.FileInfo.LabelsEntry
-	nil,                              // 190: pstorage.meta.v1.CreateRequest.LabelsEntry
-	nil,                              // 191: pstorage.meta.v1.SetLabelsRequest.SetEntry
-	nil,                              // 192: pstorage.meta.v1.Snapshot.LabelsEntry
-	nil,                              // 193: pstorage.meta.v1.SnapshotRequest.LabelsEntry
-	nil,                              // 194: pstorage.meta.v1.CloneRequest.LabelsEntry
-	nil,                              // 195: pstorage.meta.v1.StatusReply.ConfigEntry
-	nil,                              // 196: pstorage.meta.v1.SetConfigRequest.SetEntry
-	nil,                              // 197: pstorage.meta.v1.SetConfigReply.ConfigEntry
-	nil,                              // 198: pstorage.meta.v1.SetConfigReply.NotesEntry
-	(*Sharing)(nil),                  // 199: pstorage.meta.v1.Sharing
-	(*packpb.Status)(nil),            // 200: pstorage.pack.v1.Status
-	(packpb.Check)(0),                // 201: pstorage.pack.v1.Check
-	(*Disk)(nil),                     // 202: pstorage.meta.v1.Disk
-	(*Event)(nil),                    // 203: pstorage.meta.v1.Event
-	(*License)(nil),                  // 204: pstorage.meta.v1.License
-	(*FileRecord)(nil),               // 205: pstorage.meta.v1.FileRecord
-	(*packpb.Identity)(nil),          // 206: pstorage.pack.v1.Identity
-	(*scrubpb.Examine)(nil),          // 207: pstorage.scrub.v1.Examine
-	(*scrubpb.Rewrite)(nil),          // 208: pstorage.scrub.v1.Rewrite
-	(*scrubpb.Revive)(nil),           // 209: pstorage.scrub.v1.Revive
-	(*packpb.Order)(nil),             // 210: pstorage.pack.v1.Order
-	(*scrubpb.Examined)(nil),         // 211: pstorage.scrub.v1.Examined
-	(*packpb.Outcome)(nil),           // 212: pstorage.pack.v1.Outcome
-	(*scrubpb.Revived)(nil),          // 213: pstorage.scrub.v1.Revived
-	(*packpb.GetPackRequest)(nil),    // 214: pstorage.pack.v1.GetPackRequest
-	(*packpb.RecoverRequest)(nil),    // 215: pstorage.pack.v1.RecoverRequest
-	(*packpb.Located)(nil),           // 216: pstorage.pack.v1.Located
+	(*CatchUp)(nil),                  // 183: pstorage.meta.v1.CatchUp
+	(*AllowFlush)(nil),               // 184: pstorage.meta.v1.AllowFlush
+	(*Verify)(nil),                   // 185: pstorage.meta.v1.Verify
+	(*Mend)(nil),                     // 186: pstorage.meta.v1.Mend
+	(*Merge)(nil),                    // 187: pstorage.meta.v1.Merge
+	(*Result)(nil),                   // 188: pstorage.meta.v1.Result
+	(*Progress)(nil),                 // 189: pstorage.meta.v1.Progress
+	nil,                              // 190: pstorage.meta.v1.FileInfo.LabelsEntry
+	nil,                              // 191: pstorage.meta.v1.CreateRequest.LabelsEntry
+	nil,                              // 192: pstorage.meta.v1.SetLabelsRequest.SetEntry
+	nil,                              // 193: pstorage.meta.v1.Snapshot.LabelsEntry
+	nil,                              // 194: pstorage.meta.v1.SnapshotRequest.LabelsEntry
+	nil,                              // 195: pstorage.meta.v1.CloneRequest.LabelsEntry
+	nil,                              // 196: pstorage.meta.v1.StatusReply.ConfigEntry
+	nil,                              // 197: pstorage.meta.v1.SetConfigRequest.SetEntry
+	nil,                              // 198: pstorage.meta.v1.SetConfigReply.ConfigEntry
+	nil,                              // 199: pstorage.meta.v1.SetConfigReply.NotesEntry
+	(*Sharing)(nil),                  // 200: pstorage.meta.v1.Sharing
+	(*packpb.Status)(nil),            // 201: pstorage.pack.v1.Status
+	(packpb.Check)(0),                // 202: pstorage.pack.v1.Check
+	(*Disk)(nil),                     // 203: pstorage.meta.v1.Disk
+	(*Event)(nil),                    // 204: pstorage.meta.v1.Event
+	(*License)(nil),                  // 205: pstorage.meta.v1.License
+	(*FileRecord)(nil),               // 206: pstorage.meta.v1.FileRecord
+	(*packpb.Identity)(nil),          // 207: pstorage.pack.v1.Identity
+	(*scrubpb.Examine)(nil),          // 208: pstorage.scrub.v1.Examine
+	(*scrubpb.Rewrite)(nil),          // 209: pstorage.scrub.v1.Rewrite
+	(*scrubpb.Revive)(nil),           // 210: pstorage.scrub.v1.Revive
+	(*packpb.Order)(nil),             // 211: pstorage.pack.v1.Order
+	(*scrubpb.Examined)(nil),         // 212: pstorage.scrub.v1.Examined
+	(*packpb.Outcome)(nil),           // 213: pstorage.pack.v1.Outcome
+	(*scrubpb.Revived)(nil),          // 214: pstorage.scrub.v1.Revived
+	(*packpb.GetPackRequest)(nil),    // 215: pstorage.pack.v1.GetPackRequest
+	(*packpb.RecoverRequest)(nil),    // 216: pstorage.pack.v1.RecoverRequest
+	(*packpb.Located)(nil),           // 217: pstorage.pack.v1.Located
 }
 var file_meta_metapb_meta_proto_depIdxs = []int32{
 	6,   // 0: pstorage.meta.v1.FileInfo.own:type_name -> pstorage.meta.v1.Attributes
@@ -16524,25 +16619,25 @@ var file_meta_metapb_meta_proto_depIdxs = []int32{
 	13,  // 5: pstorage.meta.v1.FileInfo.quotas:type_name -> pstorage.meta.v1.Quota
 	94,  // 6: pstorage.meta.v1.FileInfo.io:type_name -> pstorage.meta.v1.IO
 	107, // 7: pstorage.meta.v1.FileInfo.conditions:type_name -> pstorage.meta.v1.Condition
-	189, // 8: pstorage.meta.v1.FileInfo.labels:type_name -> pstorage.meta.v1.FileInfo.LabelsEntry
-	199, // 9: pstorage.meta.v1.FileInfo.sharing:type_name -> pstorage.meta.v1.Sharing
+	190, // 8: pstorage.meta.v1.FileInfo.labels:type_name -> pstorage.meta.v1.FileInfo.LabelsEntry
+	200, // 9: pstorage.meta.v1.FileInfo.sharing:type_name -> pstorage.meta.v1.Sharing
 	8,   // 10: pstorage.meta.v1.FileInfo.last_backup:type_name -> pstorage.meta.v1.LastBackup
-	200, // 11: pstorage.meta.v1.FileInfo.packing:type_name -> pstorage.pack.v1.Status
+	201, // 11: pstorage.meta.v1.FileInfo.packing:type_name -> pstorage.pack.v1.Status
 	0,   // 12: pstorage.meta.v1.FileInfo.cache_state:type_name -> pstorage.meta.v1.FileInfo.CacheState
 	11,  // 13: pstorage.meta.v1.SetScheduleRequest.schedule:type_name -> pstorage.meta.v1.Schedule
 	27,  // 14: pstorage.meta.v1.SetIncomingRequest.client:type_name -> pstorage.meta.v1.Client
 	10,  // 15: pstorage.meta.v1.SetIncomingRequest.incoming:type_name -> pstorage.meta.v1.Incoming
 	6,   // 16: pstorage.meta.v1.CreateRequest.attributes:type_name -> pstorage.meta.v1.Attributes
 	10,  // 17: pstorage.meta.v1.CreateRequest.incoming:type_name -> pstorage.meta.v1.Incoming
-	190, // 18: pstorage.meta.v1.CreateRequest.labels:type_name -> pstorage.meta.v1.CreateRequest.LabelsEntry
-	201, // 19: pstorage.meta.v1.CreateRequest.check:type_name -> pstorage.pack.v1.Check
-	191, // 20: pstorage.meta.v1.SetLabelsRequest.set:type_name -> pstorage.meta.v1.SetLabelsRequest.SetEntry
+	191, // 18: pstorage.meta.v1.CreateRequest.labels:type_name -> pstorage.meta.v1.CreateRequest.LabelsEntry
+	202, // 19: pstorage.meta.v1.CreateRequest.check:type_name -> pstorage.pack.v1.Check
+	192, // 20: pstorage.meta.v1.SetLabelsRequest.set:type_name -> pstorage.meta.v1.SetLabelsRequest.SetEntry
 	7,   // 21: pstorage.meta.v1.SetLabelsReply.file:type_name -> pstorage.meta.v1.FileInfo
 	63,  // 22: pstorage.meta.v1.SetLabelsReply.snapshot:type_name -> pstorage.meta.v1.Snapshot
 	19,  // 23: pstorage.meta.v1.ListRequest.labels:type_name -> pstorage.meta.v1.LabelSelector
 	7,   // 24: pstorage.meta.v1.ListReply.files:type_name -> pstorage.meta.v1.FileInfo
 	6,   // 25: pstorage.meta.v1.SetAttributesRequest.attributes:type_name -> pstorage.meta.v1.Attributes
-	201, // 26: pstorage.meta.v1.SetAttributesRequest.check:type_name -> pstorage.pack.v1.Check
+	202, // 26: pstorage.meta.v1.SetAttributesRequest.check:type_name -> pstorage.pack.v1.Check
 	27,  // 27: pstorage.meta.v1.OpenRequest.client:type_name -> pstorage.meta.v1.Client
 	7,   // 28: pstorage.meta.v1.Route.file:type_name -> pstorage.meta.v1.FileInfo
 	32,  // 29: pstorage.meta.v1.Route.protection:type_name -> pstorage.meta.v1.Protection
@@ -16584,9 +16679,9 @@ var file_meta_metapb_meta_proto_depIdxs = []int32{
 	27,  // 65: pstorage.meta.v1.SpaceClaim.client:type_name -> pstorage.meta.v1.Client
 	60,  // 66: pstorage.meta.v1.SpaceDemand.volume:type_name -> pstorage.meta.v1.PlacementQuery
 	6,   // 67: pstorage.meta.v1.PlacementQuery.attributes:type_name -> pstorage.meta.v1.Attributes
-	192, // 68: pstorage.meta.v1.Snapshot.labels:type_name -> pstorage.meta.v1.Snapshot.LabelsEntry
+	193, // 68: pstorage.meta.v1.Snapshot.labels:type_name -> pstorage.meta.v1.Snapshot.LabelsEntry
 	64,  // 69: pstorage.meta.v1.Snapshot.kept_file:type_name -> pstorage.meta.v1.KeptFile
-	193, // 70: pstorage.meta.v1.SnapshotRequest.labels:type_name -> pstorage.meta.v1.SnapshotRequest.LabelsEntry
+	194, // 70: pstorage.meta.v1.SnapshotRequest.labels:type_name -> pstorage.meta.v1.SnapshotRequest.LabelsEntry
 	63,  // 71: pstorage.meta.v1.SnapshotReply.snapshots:type_name -> pstorage.meta.v1.Snapshot
 	19,  // 72: pstorage.meta.v1.ListSnapshotsRequest.labels:type_name -> pstorage.meta.v1.LabelSelector
 	70,  // 73: pstorage.meta.v1.ListSnapshotsRequest.after:type_name -> pstorage.meta.v1.SnapshotPosition
@@ -16599,8 +16694,8 @@ var file_meta_metapb_meta_proto_depIdxs = []int32{
 	77,  // 80: pstorage.meta.v1.OpenSnapshotReply.limits:type_name -> pstorage.meta.v1.ReadLimits
 	6,   // 81: pstorage.meta.v1.ReadLimits.attributes:type_name -> pstorage.meta.v1.Attributes
 	6,   // 82: pstorage.meta.v1.CloneRequest.attributes:type_name -> pstorage.meta.v1.Attributes
-	194, // 83: pstorage.meta.v1.CloneRequest.labels:type_name -> pstorage.meta.v1.CloneRequest.LabelsEntry
-	201, // 84: pstorage.meta.v1.CloneRequest.check:type_name -> pstorage.pack.v1.Check
+	195, // 83: pstorage.meta.v1.CloneRequest.labels:type_name -> pstorage.meta.v1.CloneRequest.LabelsEntry
+	202, // 84: pstorage.meta.v1.CloneRequest.check:type_name -> pstorage.pack.v1.Check
 	27,  // 85: pstorage.meta.v1.FlattenedRequest.client:type_name -> pstorage.meta.v1.Client
 	85,  // 86: pstorage.meta.v1.ListPendingReply.deletions:type_name -> pstorage.meta.v1.PendingDeletion
 	86,  // 87: pstorage.meta.v1.ListPendingReply.consolidations:type_name -> pstorage.meta.v1.Consolidation
@@ -16611,7 +16706,7 @@ var file_meta_metapb_meta_proto_depIdxs = []int32{
 	96,  // 92: pstorage.meta.v1.Activity.disk:type_name -> pstorage.meta.v1.DiskLoad
 	33,  // 93: pstorage.meta.v1.StatusReply.servers:type_name -> pstorage.meta.v1.Server
 	109, // 94: pstorage.meta.v1.StatusReply.mds:type_name -> pstorage.meta.v1.Mds
-	195, // 95: pstorage.meta.v1.StatusReply.config:type_name -> pstorage.meta.v1.StatusReply.ConfigEntry
+	196, // 95: pstorage.meta.v1.StatusReply.config:type_name -> pstorage.meta.v1.StatusReply.ConfigEntry
 	35,  // 96: pstorage.meta.v1.StatusReply.scrubbing:type_name -> pstorage.meta.v1.Scrubbing
 	108, // 97: pstorage.meta.v1.StatusReply.recovery:type_name -> pstorage.meta.v1.Recovery
 	107, // 98: pstorage.meta.v1.StatusReply.conditions:type_name -> pstorage.meta.v1.Condition
@@ -16623,13 +16718,13 @@ var file_meta_metapb_meta_proto_depIdxs = []int32{
 	101, // 104: pstorage.meta.v1.StatusReply.in_use:type_name -> pstorage.meta.v1.ActiveClient
 	105, // 105: pstorage.meta.v1.StatusReply.states:type_name -> pstorage.meta.v1.ChunkStates
 	103, // 106: pstorage.meta.v1.StatusReply.replication:type_name -> pstorage.meta.v1.Replication
-	202, // 107: pstorage.meta.v1.StatusReply.disks:type_name -> pstorage.meta.v1.Disk
+	203, // 107: pstorage.meta.v1.StatusReply.disks:type_name -> pstorage.meta.v1.Disk
 	104, // 108: pstorage.meta.v1.StatusReply.rooms:type_name -> pstorage.meta.v1.Room
-	203, // 109: pstorage.meta.v1.StatusReply.events:type_name -> pstorage.meta.v1.Event
-	204, // 110: pstorage.meta.v1.StatusReply.license:type_name -> pstorage.meta.v1.License
+	204, // 109: pstorage.meta.v1.StatusReply.events:type_name -> pstorage.meta.v1.Event
+	205, // 110: pstorage.meta.v1.StatusReply.license:type_name -> pstorage.meta.v1.License
 	99,  // 111: pstorage.meta.v1.StatusReply.growth:type_name -> pstorage.meta.v1.Growth
 	100, // 112: pstorage.meta.v1.StatusReply.rebuild_space:type_name -> pstorage.meta.v1.RebuildSpace
-	200, // 113: pstorage.meta.v1.StatusReply.packing:type_name -> pstorage.pack.v1.Status
+	201, // 113: pstorage.meta.v1.StatusReply.packing:type_name -> pstorage.pack.v1.Status
 	94,  // 114: pstorage.meta.v1.ActiveClient.io:type_name -> pstorage.meta.v1.IO
 	102, // 115: pstorage.meta.v1.ActiveClient.volumes:type_name -> pstorage.meta.v1.ActiveVolume
 	94,  // 116: pstorage.meta.v1.ActiveVolume.io:type_name -> pstorage.meta.v1.IO
@@ -16645,9 +16740,9 @@ var file_meta_metapb_meta_proto_depIdxs = []int32{
 	136, // 126: pstorage.meta.v1.SetExportRequest.export:type_name -> pstorage.meta.v1.Export
 	143, // 127: pstorage.meta.v1.Claims.claims:type_name -> pstorage.meta.v1.Claim
 	136, // 128: pstorage.meta.v1.ListExportsReply.exports:type_name -> pstorage.meta.v1.Export
-	196, // 129: pstorage.meta.v1.SetConfigRequest.set:type_name -> pstorage.meta.v1.SetConfigRequest.SetEntry
-	197, // 130: pstorage.meta.v1.SetConfigReply.config:type_name -> pstorage.meta.v1.SetConfigReply.ConfigEntry
-	198, // 131: pstorage.meta.v1.SetConfigReply.notes:type_name -> pstorage.meta.v1.SetConfigReply.NotesEntry
+	197, // 129: pstorage.meta.v1.SetConfigRequest.set:type_name -> pstorage.meta.v1.SetConfigRequest.SetEntry
+	198, // 130: pstorage.meta.v1.SetConfigReply.config:type_name -> pstorage.meta.v1.SetConfigReply.ConfigEntry
+	199, // 131: pstorage.meta.v1.SetConfigReply.notes:type_name -> pstorage.meta.v1.SetConfigReply.NotesEntry
 	32,  // 132: pstorage.meta.v1.CreateServerReply.protection:type_name -> pstorage.meta.v1.Protection
 	4,   // 133: pstorage.meta.v1.RemoveServersRequest.action:type_name -> pstorage.meta.v1.RemoveServersRequest.Action
 	154, // 134: pstorage.meta.v1.RemoveServersReply.servers:type_name -> pstorage.meta.v1.Removal
@@ -16657,15 +16752,15 @@ var file_meta_metapb_meta_proto_depIdxs = []int32{
 	160, // 138: pstorage.meta.v1.FromServer.register:type_name -> pstorage.meta.v1.Register
 	162, // 139: pstorage.meta.v1.FromServer.inventory:type_name -> pstorage.meta.v1.InventoryPage
 	164, // 140: pstorage.meta.v1.FromServer.heartbeat:type_name -> pstorage.meta.v1.Heartbeat
-	187, // 141: pstorage.meta.v1.FromServer.result:type_name -> pstorage.meta.v1.Result
-	188, // 142: pstorage.meta.v1.FromServer.progress:type_name -> pstorage.meta.v1.Progress
+	188, // 141: pstorage.meta.v1.FromServer.result:type_name -> pstorage.meta.v1.Result
+	189, // 142: pstorage.meta.v1.FromServer.progress:type_name -> pstorage.meta.v1.Progress
 	167, // 143: pstorage.meta.v1.FromServer.bad_replicas:type_name -> pstorage.meta.v1.BadReplicas
 	165, // 144: pstorage.meta.v1.FromServer.scrubbed:type_name -> pstorage.meta.v1.Scrubbed
 	159, // 145: pstorage.meta.v1.FromServer.question:type_name -> pstorage.meta.v1.Question
 	161, // 146: pstorage.meta.v1.Register.generation:type_name -> pstorage.meta.v1.Generation
 	163, // 147: pstorage.meta.v1.InventoryPage.replicas:type_name -> pstorage.meta.v1.Replica
-	205, // 148: pstorage.meta.v1.InventoryPage.files:type_name -> pstorage.meta.v1.FileRecord
-	206, // 149: pstorage.meta.v1.Replica.pack:type_name -> pstorage.pack.v1.Identity
+	206, // 148: pstorage.meta.v1.InventoryPage.files:type_name -> pstorage.meta.v1.FileRecord
+	207, // 149: pstorage.meta.v1.Replica.pack:type_name -> pstorage.pack.v1.Identity
 	95,  // 150: pstorage.meta.v1.Heartbeat.activity:type_name -> pstorage.meta.v1.Activity
 	172, // 151: pstorage.meta.v1.Heartbeat.starved:type_name -> pstorage.meta.v1.ChunkAt
 	35,  // 152: pstorage.meta.v1.Scrubbed.total:type_name -> pstorage.meta.v1.Scrubbing
@@ -16686,160 +16781,162 @@ var file_meta_metapb_meta_proto_depIdxs = []int32{
 	182, // 167: pstorage.meta.v1.Command.clear_unverified:type_name -> pstorage.meta.v1.ClearUnverified
 	180, // 168: pstorage.meta.v1.Command.cancel:type_name -> pstorage.meta.v1.CancelPull
 	181, // 169: pstorage.meta.v1.Command.promote:type_name -> pstorage.meta.v1.Promote
-	184, // 170: pstorage.meta.v1.Command.verify:type_name -> pstorage.meta.v1.Verify
-	185, // 171: pstorage.meta.v1.Command.mend:type_name -> pstorage.meta.v1.Mend
-	207, // 172: pstorage.meta.v1.Command.examine:type_name -> pstorage.scrub.v1.Examine
-	208, // 173: pstorage.meta.v1.Command.rewrite:type_name -> pstorage.scrub.v1.Rewrite
-	186, // 174: pstorage.meta.v1.Command.merge:type_name -> pstorage.meta.v1.Merge
-	183, // 175: pstorage.meta.v1.Command.allow_flush:type_name -> pstorage.meta.v1.AllowFlush
-	209, // 176: pstorage.meta.v1.Command.revive:type_name -> pstorage.scrub.v1.Revive
-	210, // 177: pstorage.meta.v1.Command.pack:type_name -> pstorage.pack.v1.Order
-	174, // 178: pstorage.meta.v1.Command.prepare_lost:type_name -> pstorage.meta.v1.Prepare
-	175, // 179: pstorage.meta.v1.Prepare.chunks:type_name -> pstorage.meta.v1.PrepareChunk
-	172, // 180: pstorage.meta.v1.BumpVersions.chunks:type_name -> pstorage.meta.v1.ChunkAt
-	172, // 181: pstorage.meta.v1.Demote.chunks:type_name -> pstorage.meta.v1.ChunkAt
-	172, // 182: pstorage.meta.v1.Remove.chunks:type_name -> pstorage.meta.v1.ChunkAt
-	172, // 183: pstorage.meta.v1.Pull.chunk:type_name -> pstorage.meta.v1.ChunkAt
-	206, // 184: pstorage.meta.v1.Pull.packs:type_name -> pstorage.pack.v1.Identity
-	172, // 185: pstorage.meta.v1.CancelPull.chunk:type_name -> pstorage.meta.v1.ChunkAt
-	172, // 186: pstorage.meta.v1.Promote.chunks:type_name -> pstorage.meta.v1.ChunkAt
-	172, // 187: pstorage.meta.v1.ClearUnverified.chunk:type_name -> pstorage.meta.v1.ChunkAt
-	172, // 188: pstorage.meta.v1.AllowFlush.lost:type_name -> pstorage.meta.v1.ChunkAt
-	172, // 189: pstorage.meta.v1.AllowFlush.intact:type_name -> pstorage.meta.v1.ChunkAt
-	172, // 190: pstorage.meta.v1.Verify.chunks:type_name -> pstorage.meta.v1.ChunkAt
-	172, // 191: pstorage.meta.v1.Mend.chunk:type_name -> pstorage.meta.v1.ChunkAt
-	211, // 192: pstorage.meta.v1.Result.examined:type_name -> pstorage.scrub.v1.Examined
-	212, // 193: pstorage.meta.v1.Result.pack:type_name -> pstorage.pack.v1.Outcome
-	213, // 194: pstorage.meta.v1.Result.revived:type_name -> pstorage.scrub.v1.Revived
-	16,  // 195: pstorage.meta.v1.Meta.Create:input_type -> pstorage.meta.v1.CreateRequest
-	20,  // 196: pstorage.meta.v1.Meta.Remove:input_type -> pstorage.meta.v1.RemoveRequest
-	22,  // 197: pstorage.meta.v1.Meta.List:input_type -> pstorage.meta.v1.ListRequest
-	24,  // 198: pstorage.meta.v1.Meta.Lookup:input_type -> pstorage.meta.v1.LookupRequest
-	25,  // 199: pstorage.meta.v1.Meta.SetAttributes:input_type -> pstorage.meta.v1.SetAttributesRequest
-	17,  // 200: pstorage.meta.v1.Meta.SetLabels:input_type -> pstorage.meta.v1.SetLabelsRequest
-	26,  // 201: pstorage.meta.v1.Meta.Resize:input_type -> pstorage.meta.v1.ResizeRequest
-	28,  // 202: pstorage.meta.v1.Meta.Open:input_type -> pstorage.meta.v1.OpenRequest
-	37,  // 203: pstorage.meta.v1.Meta.Renew:input_type -> pstorage.meta.v1.RenewRequest
-	40,  // 204: pstorage.meta.v1.Meta.Settled:input_type -> pstorage.meta.v1.SettledRequest
-	42,  // 205: pstorage.meta.v1.Meta.CloseFile:input_type -> pstorage.meta.v1.CloseFileRequest
-	44,  // 206: pstorage.meta.v1.Meta.SetLength:input_type -> pstorage.meta.v1.SetLengthRequest
-	45,  // 207: pstorage.meta.v1.Meta.ReadContent:input_type -> pstorage.meta.v1.ReadContentRequest
-	48,  // 208: pstorage.meta.v1.Meta.GetChunks:input_type -> pstorage.meta.v1.GetChunksRequest
-	214, // 209: pstorage.meta.v1.Meta.GetPack:input_type -> pstorage.pack.v1.GetPackRequest
-	215, // 210: pstorage.meta.v1.Meta.RecoverPacked:input_type -> pstorage.pack.v1.RecoverRequest
-	50,  // 211: pstorage.meta.v1.Meta.Allocate:input_type -> pstorage.meta.v1.AllocateRequest
-	52,  // 212: pstorage.meta.v1.Meta.Drop:input_type -> pstorage.meta.v1.DropRequest
-	54,  // 213: pstorage.meta.v1.Meta.Space:input_type -> pstorage.meta.v1.SpaceRequest
-	65,  // 214: pstorage.meta.v1.Meta.Snapshot:input_type -> pstorage.meta.v1.SnapshotRequest
-	68,  // 215: pstorage.meta.v1.Meta.ListSnapshots:input_type -> pstorage.meta.v1.ListSnapshotsRequest
-	71,  // 216: pstorage.meta.v1.Meta.DeleteSnapshot:input_type -> pstorage.meta.v1.DeleteSnapshotRequest
-	73,  // 217: pstorage.meta.v1.Meta.ProtectSnapshot:input_type -> pstorage.meta.v1.ProtectSnapshotRequest
-	75,  // 218: pstorage.meta.v1.Meta.OpenSnapshot:input_type -> pstorage.meta.v1.OpenSnapshotRequest
-	78,  // 219: pstorage.meta.v1.Meta.Clone:input_type -> pstorage.meta.v1.CloneRequest
-	78,  // 220: pstorage.meta.v1.Meta.CloneVolume:input_type -> pstorage.meta.v1.CloneRequest
-	79,  // 221: pstorage.meta.v1.Meta.SwitchSnapshot:input_type -> pstorage.meta.v1.SwitchSnapshotRequest
-	80,  // 222: pstorage.meta.v1.Meta.Flatten:input_type -> pstorage.meta.v1.FlattenRequest
-	81,  // 223: pstorage.meta.v1.Meta.Flattened:input_type -> pstorage.meta.v1.FlattenedRequest
-	83,  // 224: pstorage.meta.v1.Meta.ListPending:input_type -> pstorage.meta.v1.ListPendingRequest
-	15,  // 225: pstorage.meta.v1.Meta.SetIncoming:input_type -> pstorage.meta.v1.SetIncomingRequest
-	12,  // 226: pstorage.meta.v1.Meta.SetSchedule:input_type -> pstorage.meta.v1.SetScheduleRequest
-	14,  // 227: pstorage.meta.v1.Meta.SetQuota:input_type -> pstorage.meta.v1.SetQuotaRequest
-	88,  // 228: pstorage.meta.v1.Meta.Orders:input_type -> pstorage.meta.v1.OrdersRequest
-	90,  // 229: pstorage.meta.v1.Meta.Hold:input_type -> pstorage.meta.v1.HoldRequest
-	92,  // 230: pstorage.meta.v1.Meta.SnapshotFlushed:input_type -> pstorage.meta.v1.SnapshotFlushedRequest
-	97,  // 231: pstorage.meta.v1.Meta.Status:input_type -> pstorage.meta.v1.StatusRequest
-	137, // 232: pstorage.meta.v1.Meta.SetExport:input_type -> pstorage.meta.v1.SetExportRequest
-	138, // 233: pstorage.meta.v1.Meta.DeleteExport:input_type -> pstorage.meta.v1.DeleteExportRequest
-	146, // 234: pstorage.meta.v1.Meta.ListExports:input_type -> pstorage.meta.v1.ListExportsRequest
-	140, // 235: pstorage.meta.v1.Meta.BindNbdClient:input_type -> pstorage.meta.v1.NbdBinding
-	140, // 236: pstorage.meta.v1.Meta.UnbindNbdClient:input_type -> pstorage.meta.v1.NbdBinding
-	140, // 237: pstorage.meta.v1.Meta.UnblockNbdClient:input_type -> pstorage.meta.v1.NbdBinding
-	142, // 238: pstorage.meta.v1.Meta.ListClaims:input_type -> pstorage.meta.v1.ListClaimsRequest
-	144, // 239: pstorage.meta.v1.Meta.ClearClaims:input_type -> pstorage.meta.v1.Claims
-	148, // 240: pstorage.meta.v1.Meta.SetConfig:input_type -> pstorage.meta.v1.SetConfigRequest
-	150, // 241: pstorage.meta.v1.Meta.CreateServer:input_type -> pstorage.meta.v1.CreateServerRequest
-	111, // 242: pstorage.meta.v1.Meta.Members:input_type -> pstorage.meta.v1.MembersRequest
-	113, // 243: pstorage.meta.v1.Meta.JoinMds:input_type -> pstorage.meta.v1.JoinMdsRequest
-	115, // 244: pstorage.meta.v1.Meta.PresentMds:input_type -> pstorage.meta.v1.PresentMdsRequest
-	134, // 245: pstorage.meta.v1.Meta.RemoveMds:input_type -> pstorage.meta.v1.RemoveMdsRequest
-	118, // 246: pstorage.meta.v1.Meta.ListNodes:input_type -> pstorage.meta.v1.ListNodesRequest
-	121, // 247: pstorage.meta.v1.Meta.RevokeNode:input_type -> pstorage.meta.v1.RevokeNodeRequest
-	123, // 248: pstorage.meta.v1.Meta.CreateToken:input_type -> pstorage.meta.v1.CreateTokenRequest
-	125, // 249: pstorage.meta.v1.Meta.ListTokens:input_type -> pstorage.meta.v1.ListTokensRequest
-	128, // 250: pstorage.meta.v1.Meta.RevokeToken:input_type -> pstorage.meta.v1.RevokeTokenRequest
-	132, // 251: pstorage.meta.v1.Meta.RotateAuthority:input_type -> pstorage.meta.v1.RotateAuthorityRequest
-	130, // 252: pstorage.meta.v1.Meta.SetProtection:input_type -> pstorage.meta.v1.SetProtectionRequest
-	152, // 253: pstorage.meta.v1.Meta.RemoveServers:input_type -> pstorage.meta.v1.RemoveServersRequest
-	158, // 254: pstorage.meta.v1.ChunkServers.Attach:input_type -> pstorage.meta.v1.FromServer
-	214, // 255: pstorage.meta.v1.ChunkServers.LocatePack:input_type -> pstorage.pack.v1.GetPackRequest
-	155, // 256: pstorage.meta.v1.ChunkServers.Starting:input_type -> pstorage.meta.v1.StartingRequest
-	7,   // 257: pstorage.meta.v1.Meta.Create:output_type -> pstorage.meta.v1.FileInfo
-	21,  // 258: pstorage.meta.v1.Meta.Remove:output_type -> pstorage.meta.v1.RemoveReply
-	23,  // 259: pstorage.meta.v1.Meta.List:output_type -> pstorage.meta.v1.ListReply
-	7,   // 260: pstorage.meta.v1.Meta.Lookup:output_type -> pstorage.meta.v1.FileInfo
-	7,   // 261: pstorage.meta.v1.Meta.SetAttributes:output_type -> pstorage.meta.v1.FileInfo
-	18,  // 262: pstorage.meta.v1.Meta.SetLabels:output_type -> pstorage.meta.v1.SetLabelsReply
-	7,   // 263: pstorage.meta.v1.Meta.Resize:output_type -> pstorage.meta.v1.FileInfo
-	31,  // 264: pstorage.meta.v1.Meta.Open:output_type -> pstorage.meta.v1.OpenReply
-	39,  // 265: pstorage.meta.v1.Meta.Renew:output_type -> pstorage.meta.v1.RenewReply
-	41,  // 266: pstorage.meta.v1.Meta.Settled:output_type -> pstorage.meta.v1.SettledReply
-	43,  // 267: pstorage.meta.v1.Meta.CloseFile:output_type -> pstorage.meta.v1.CloseFileReply
-	7,   // 268: pstorage.meta.v1.Meta.SetLength:output_type -> pstorage.meta.v1.FileInfo
-	46,  // 269: pstorage.meta.v1.Meta.ReadContent:output_type -> pstorage.meta.v1.ReadContentReply
-	49,  // 270: pstorage.meta.v1.Meta.GetChunks:output_type -> pstorage.meta.v1.GetChunksReply
-	216, // 271: pstorage.meta.v1.Meta.GetPack:output_type -> pstorage.pack.v1.Located
-	7,   // 272: pstorage.meta.v1.Meta.RecoverPacked:output_type -> pstorage.meta.v1.FileInfo
-	51,  // 273: pstorage.meta.v1.Meta.Allocate:output_type -> pstorage.meta.v1.AllocateReply
-	53,  // 274: pstorage.meta.v1.Meta.Drop:output_type -> pstorage.meta.v1.DropReply
-	55,  // 275: pstorage.meta.v1.Meta.Space:output_type -> pstorage.meta.v1.SpaceReply
-	67,  // 276: pstorage.meta.v1.Meta.Snapshot:output_type -> pstorage.meta.v1.SnapshotReply
-	69,  // 277: pstorage.meta.v1.Meta.ListSnapshots:output_type -> pstorage.meta.v1.ListSnapshotsReply
-	72,  // 278: pstorage.meta.v1.Meta.DeleteSnapshot:output_type -> pstorage.meta.v1.DeleteSnapshotReply
-	74,  // 279: pstorage.meta.v1.Meta.ProtectSnapshot:output_type -> pstorage.meta.v1.ProtectSnapshotReply
-	76,  // 280: pstorage.meta.v1.Meta.OpenSnapshot:output_type -> pstorage.meta.v1.OpenSnapshotReply
-	7,   // 281: pstorage.meta.v1.Meta.Clone:output_type -> pstorage.meta.v1.FileInfo
-	7,   // 282: pstorage.meta.v1.Meta.CloneVolume:output_type -> pstorage.meta.v1.FileInfo
-	7,   // 283: pstorage.meta.v1.Meta.SwitchSnapshot:output_type -> pstorage.meta.v1.FileInfo
-	7,   // 284: pstorage.meta.v1.Meta.Flatten:output_type -> pstorage.meta.v1.FileInfo
-	82,  // 285: pstorage.meta.v1.Meta.Flattened:output_type -> pstorage.meta.v1.FlattenedReply
-	84,  // 286: pstorage.meta.v1.Meta.ListPending:output_type -> pstorage.meta.v1.ListPendingReply
-	7,   // 287: pstorage.meta.v1.Meta.SetIncoming:output_type -> pstorage.meta.v1.FileInfo
-	7,   // 288: pstorage.meta.v1.Meta.SetSchedule:output_type -> pstorage.meta.v1.FileInfo
-	7,   // 289: pstorage.meta.v1.Meta.SetQuota:output_type -> pstorage.meta.v1.FileInfo
-	89,  // 290: pstorage.meta.v1.Meta.Orders:output_type -> pstorage.meta.v1.Order
-	91,  // 291: pstorage.meta.v1.Meta.Hold:output_type -> pstorage.meta.v1.HoldReply
-	93,  // 292: pstorage.meta.v1.Meta.SnapshotFlushed:output_type -> pstorage.meta.v1.SnapshotFlushedReply
-	98,  // 293: pstorage.meta.v1.Meta.Status:output_type -> pstorage.meta.v1.StatusReply
-	136, // 294: pstorage.meta.v1.Meta.SetExport:output_type -> pstorage.meta.v1.Export
-	139, // 295: pstorage.meta.v1.Meta.DeleteExport:output_type -> pstorage.meta.v1.DeleteExportReply
-	147, // 296: pstorage.meta.v1.Meta.ListExports:output_type -> pstorage.meta.v1.ListExportsReply
-	141, // 297: pstorage.meta.v1.Meta.BindNbdClient:output_type -> pstorage.meta.v1.BindNbdClientReply
-	145, // 298: pstorage.meta.v1.Meta.UnbindNbdClient:output_type -> pstorage.meta.v1.UnbindNbdClientReply
-	145, // 299: pstorage.meta.v1.Meta.UnblockNbdClient:output_type -> pstorage.meta.v1.UnbindNbdClientReply
-	144, // 300: pstorage.meta.v1.Meta.ListClaims:output_type -> pstorage.meta.v1.Claims
-	145, // 301: pstorage.meta.v1.Meta.ClearClaims:output_type -> pstorage.meta.v1.UnbindNbdClientReply
-	149, // 302: pstorage.meta.v1.Meta.SetConfig:output_type -> pstorage.meta.v1.SetConfigReply
-	151, // 303: pstorage.meta.v1.Meta.CreateServer:output_type -> pstorage.meta.v1.CreateServerReply
-	112, // 304: pstorage.meta.v1.Meta.Members:output_type -> pstorage.meta.v1.MembersReply
-	114, // 305: pstorage.meta.v1.Meta.JoinMds:output_type -> pstorage.meta.v1.JoinMdsReply
-	117, // 306: pstorage.meta.v1.Meta.PresentMds:output_type -> pstorage.meta.v1.PresentMdsReply
-	135, // 307: pstorage.meta.v1.Meta.RemoveMds:output_type -> pstorage.meta.v1.RemoveMdsReply
-	119, // 308: pstorage.meta.v1.Meta.ListNodes:output_type -> pstorage.meta.v1.ListNodesReply
-	122, // 309: pstorage.meta.v1.Meta.RevokeNode:output_type -> pstorage.meta.v1.RevokeNodeReply
-	124, // 310: pstorage.meta.v1.Meta.CreateToken:output_type -> pstorage.meta.v1.CreateTokenReply
-	126, // 311: pstorage.meta.v1.Meta.ListTokens:output_type -> pstorage.meta.v1.ListTokensReply
-	129, // 312: pstorage.meta.v1.Meta.RevokeToken:output_type -> pstorage.meta.v1.RevokeTokenReply
-	133, // 313: pstorage.meta.v1.Meta.RotateAuthority:output_type -> pstorage.meta.v1.RotateAuthorityReply
-	131, // 314: pstorage.meta.v1.Meta.SetProtection:output_type -> pstorage.meta.v1.SetProtectionReply
-	153, // 315: pstorage.meta.v1.Meta.RemoveServers:output_type -> pstorage.meta.v1.RemoveServersReply
-	168, // 316: pstorage.meta.v1.ChunkServers.Attach:output_type -> pstorage.meta.v1.ToServer
-	216, // 317: pstorage.meta.v1.ChunkServers.LocatePack:output_type -> pstorage.pack.v1.Located
-	156, // 318: pstorage.meta.v1.ChunkServers.Starting:output_type -> pstorage.meta.v1.StartingReply
-	257, // [257:319] is the sub-list for method output_type
-	195, // [195:257] is the sub-list for method input_type
-	195, // [195:195] is the sub-list for extension type_name
-	195, // [195:195] is the sub-list for extension extendee
-	0,   // [0:195] is the sub-list for field type_name
+	185, // 170: pstorage.meta.v1.Command.verify:type_name -> pstorage.meta.v1.Verify
+	186, // 171: pstorage.meta.v1.Command.mend:type_name -> pstorage.meta.v1.Mend
+	208, // 172: pstorage.meta.v1.Command.examine:type_name -> pstorage.scrub.v1.Examine
+	209, // 173: pstorage.meta.v1.Command.rewrite:type_name -> pstorage.scrub.v1.Rewrite
+	187, // 174: pstorage.meta.v1.Command.merge:type_name -> pstorage.meta.v1.Merge
+	184, // 175: pstorage.meta.v1.Command.allow_flush:type_name -> pstorage.meta.v1.AllowFlush
+	210, // 176: pstorage.meta.v1.Command.revive:type_name -> pstorage.scrub.v1.Revive
+	183, // 177: pstorage.meta.v1.Command.catch_up:type_name -> pstorage.meta.v1.CatchUp
+	211, // 178: pstorage.meta.v1.Command.pack:type_name -> pstorage.pack.v1.Order
+	174, // 179: pstorage.meta.v1.Command.prepare_lost:type_name -> pstorage.meta.v1.Prepare
+	175, // 180: pstorage.meta.v1.Prepare.chunks:type_name -> pstorage.meta.v1.PrepareChunk
+	172, // 181: pstorage.meta.v1.BumpVersions.chunks:type_name -> pstorage.meta.v1.ChunkAt
+	172, // 182: pstorage.meta.v1.Demote.chunks:type_name -> pstorage.meta.v1.ChunkAt
+	172, // 183: pstorage.meta.v1.Remove.chunks:type_name -> pstorage.meta.v1.ChunkAt
+	172, // 184: pstorage.meta.v1.Pull.chunk:type_name -> pstorage.meta.v1.ChunkAt
+	207, // 185: pstorage.meta.v1.Pull.packs:type_name -> pstorage.pack.v1.Identity
+	172, // 186: pstorage.meta.v1.CancelPull.chunk:type_name -> pstorage.meta.v1.ChunkAt
+	172, // 187: pstorage.meta.v1.Promote.chunks:type_name -> pstorage.meta.v1.ChunkAt
+	172, // 188: pstorage.meta.v1.ClearUnverified.chunk:type_name -> pstorage.meta.v1.ChunkAt
+	179, // 189: pstorage.meta.v1.CatchUp.pull:type_name -> pstorage.meta.v1.Pull
+	172, // 190: pstorage.meta.v1.AllowFlush.lost:type_name -> pstorage.meta.v1.ChunkAt
+	172, // 191: pstorage.meta.v1.AllowFlush.intact:type_name -> pstorage.meta.v1.ChunkAt
+	172, // 192: pstorage.meta.v1.Verify.chunks:type_name -> pstorage.meta.v1.ChunkAt
+	172, // 193: pstorage.meta.v1.Mend.chunk:type_name -> pstorage.meta.v1.ChunkAt
+	212, // 194: pstorage.meta.v1.Result.examined:type_name -> pstorage.scrub.v1.Examined
+	213, // 195: pstorage.meta.v1.Result.pack:type_name -> pstorage.pack.v1.Outcome
+	214, // 196: pstorage.meta.v1.Result.revived:type_name -> pstorage.scrub.v1.Revived
+	16,  // 197: pstorage.meta.v1.Meta.Create:input_type -> pstorage.meta.v1.CreateRequest
+	20,  // 198: pstorage.meta.v1.Meta.Remove:input_type -> pstorage.meta.v1.RemoveRequest
+	22,  // 199: pstorage.meta.v1.Meta.List:input_type -> pstorage.meta.v1.ListRequest
+	24,  // 200: pstorage.meta.v1.Meta.Lookup:input_type -> pstorage.meta.v1.LookupRequest
+	25,  // 201: pstorage.meta.v1.Meta.SetAttributes:input_type -> pstorage.meta.v1.SetAttributesRequest
+	17,  // 202: pstorage.meta.v1.Meta.SetLabels:input_type -> pstorage.meta.v1.SetLabelsRequest
+	26,  // 203: pstorage.meta.v1.Meta.Resize:input_type -> pstorage.meta.v1.ResizeRequest
+	28,  // 204: pstorage.meta.v1.Meta.Open:input_type -> pstorage.meta.v1.OpenRequest
+	37,  // 205: pstorage.meta.v1.Meta.Renew:input_type -> pstorage.meta.v1.RenewRequest
+	40,  // 206: pstorage.meta.v1.Meta.Settled:input_type -> pstorage.meta.v1.SettledRequest
+	42,  // 207: pstorage.meta.v1.Meta.CloseFile:input_type -> pstorage.meta.v1.CloseFileRequest
+	44,  // 208: pstorage.meta.v1.Meta.SetLength:input_type -> pstorage.meta.v1.SetLengthRequest
+	45,  // 209: pstorage.meta.v1.Meta.ReadContent:input_type -> pstorage.meta.v1.ReadContentRequest
+	48,  // 210: pstorage.meta.v1.Meta.GetChunks:input_type -> pstorage.meta.v1.GetChunksRequest
+	215, // 211: pstorage.meta.v1.Meta.GetPack:input_type -> pstorage.pack.v1.GetPackRequest
+	216, // 212: pstorage.meta.v1.Meta.RecoverPacked:input_type -> pstorage.pack.v1.RecoverRequest
+	50,  // 213: pstorage.meta.v1.Meta.Allocate:input_type -> pstorage.meta.v1.AllocateRequest
+	52,  // 214: pstorage.meta.v1.Meta.Drop:input_type -> pstorage.meta.v1.DropRequest
+	54,  // 215: pstorage.meta.v1.Meta.Space:input_type -> pstorage.meta.v1.SpaceRequest
+	65,  // 216: pstorage.meta.v1.Meta.Snapshot:input_type -> pstorage.meta.v1.SnapshotRequest
+	68,  // 217: pstorage.meta.v1.Meta.ListSnapshots:input_type -> pstorage.meta.v1.ListSnapshotsRequest
+	71,  // 218: pstorage.meta.v1.Meta.DeleteSnapshot:input_type -> pstorage.meta.v1.DeleteSnapshotRequest
+	73,  // 219: pstorage.meta.v1.Meta.ProtectSnapshot:input_type -> pstorage.meta.v1.ProtectSnapshotRequest
+	75,  // 220: pstorage.meta.v1.Meta.OpenSnapshot:input_type -> pstorage.meta.v1.OpenSnapshotRequest
+	78,  // 221: pstorage.meta.v1.Meta.Clone:input_type -> pstorage.meta.v1.CloneRequest
+	78,  // 222: pstorage.meta.v1.Meta.CloneVolume:input_type -> pstorage.meta.v1.CloneRequest
+	79,  // 223: pstorage.meta.v1.Meta.SwitchSnapshot:input_type -> pstorage.meta.v1.SwitchSnapshotRequest
+	80,  // 224: pstorage.meta.v1.Meta.Flatten:input_type -> pstorage.meta.v1.FlattenRequest
+	81,  // 225: pstorage.meta.v1.Meta.Flattened:input_type -> pstorage.meta.v1.FlattenedRequest
+	83,  // 226: pstorage.meta.v1.Meta.ListPending:input_type -> pstorage.meta.v1.ListPendingRequest
+	15,  // 227: pstorage.meta.v1.Meta.SetIncoming:input_type -> pstorage.meta.v1.SetIncomingRequest
+	12,  // 228: pstorage.meta.v1.Meta.SetSchedule:input_type -> pstorage.meta.v1.SetScheduleRequest
+	14,  // 229: pstorage.meta.v1.Meta.SetQuota:input_type -> pstorage.meta.v1.SetQuotaRequest
+	88,  // 230: pstorage.meta.v1.Meta.Orders:input_type -> pstorage.meta.v1.OrdersRequest
+	90,  // 231: pstorage.meta.v1.Meta.Hold:input_type -> pstorage.meta.v1.HoldRequest
+	92,  // 232: pstorage.meta.v1.Meta.SnapshotFlushed:input_type -> pstorage.meta.v1.SnapshotFlushedRequest
+	97,  // 233: pstorage.meta.v1.Meta.Status:input_type -> pstorage.meta.v1.StatusRequest
+	137, // 234: pstorage.meta.v1.Meta.SetExport:input_type -> pstorage.meta.v1.SetExportRequest
+	138, // 235: pstorage.meta.v1.Meta.DeleteExport:input_type -> pstorage.meta.v1.DeleteExportRequest
+	146, // 236: pstorage.meta.v1.Meta.ListExports:input_type -> pstorage.meta.v1.ListExportsRequest
+	140, // 237: pstorage.meta.v1.Meta.BindNbdClient:input_type -> pstorage.meta.v1.NbdBinding
+	140, // 238: pstorage.meta.v1.Meta.UnbindNbdClient:input_type -> pstorage.meta.v1.NbdBinding
+	140, // 239: pstorage.meta.v1.Meta.UnblockNbdClient:input_type -> pstorage.meta.v1.NbdBinding
+	142, // 240: pstorage.meta.v1.Meta.ListClaims:input_type -> pstorage.meta.v1.ListClaimsRequest
+	144, // 241: pstorage.meta.v1.Meta.ClearClaims:input_type -> pstorage.meta.v1.Claims
+	148, // 242: pstorage.meta.v1.Meta.SetConfig:input_type -> pstorage.meta.v1.SetConfigRequest
+	150, // 243: pstorage.meta.v1.Meta.CreateServer:input_type -> pstorage.meta.v1.CreateServerRequest
+	111, // 244: pstorage.meta.v1.Meta.Members:input_type -> pstorage.meta.v1.MembersRequest
+	113, // 245: pstorage.meta.v1.Meta.JoinMds:input_type -> pstorage.meta.v1.JoinMdsRequest
+	115, // 246: pstorage.meta.v1.Meta.PresentMds:input_type -> pstorage.meta.v1.PresentMdsRequest
+	134, // 247: pstorage.meta.v1.Meta.RemoveMds:input_type -> pstorage.meta.v1.RemoveMdsRequest
+	118, // 248: pstorage.meta.v1.Meta.ListNodes:input_type -> pstorage.meta.v1.ListNodesRequest
+	121, // 249: pstorage.meta.v1.Meta.RevokeNode:input_type -> pstorage.meta.v1.RevokeNodeRequest
+	123, // 250: pstorage.meta.v1.Meta.CreateToken:input_type -> pstorage.meta.v1.CreateTokenRequest
+	125, // 251: pstorage.meta.v1.Meta.ListTokens:input_type -> pstorage.meta.v1.ListTokensRequest
+	128, // 252: pstorage.meta.v1.Meta.RevokeToken:input_type -> pstorage.meta.v1.RevokeTokenRequest
+	132, // 253: pstorage.meta.v1.Meta.RotateAuthority:input_type -> pstorage.meta.v1.RotateAuthorityRequest
+	130, // 254: pstorage.meta.v1.Meta.SetProtection:input_type -> pstorage.meta.v1.SetProtectionRequest
+	152, // 255: pstorage.meta.v1.Meta.RemoveServers:input_type -> pstorage.meta.v1.RemoveServersRequest
+	158, // 256: pstorage.meta.v1.ChunkServers.Attach:input_type -> pstorage.meta.v1.FromServer
+	215, // 257: pstorage.meta.v1.ChunkServers.LocatePack:input_type -> pstorage.pack.v1.GetPackRequest
+	155, // 258: pstorage.meta.v1.ChunkServers.Starting:input_type -> pstorage.meta.v1.StartingRequest
+	7,   // 259: pstorage.meta.v1.Meta.Create:output_type -> pstorage.meta.v1.FileInfo
+	21,  // 260: pstorage.meta.v1.Meta.Remove:output_type -> pstorage.meta.v1.RemoveReply
+	23,  // 261: pstorage.meta.v1.Meta.List:output_type -> pstorage.meta.v1.ListReply
+	7,   // 262: pstorage.meta.v1.Meta.Lookup:output_type -> pstorage.meta.v1.FileInfo
+	7,   // 263: pstorage.meta.v1.Meta.SetAttributes:output_type -> pstorage.meta.v1.FileInfo
+	18,  // 264: pstorage.meta.v1.Meta.SetLabels:output_type -> pstorage.meta.v1.SetLabelsReply
+	7,   // 265: pstorage.meta.v1.Meta.Resize:output_type -> pstorage.meta.v1.FileInfo
+	31,  // 266: pstorage.meta.v1.Meta.Open:output_type -> pstorage.meta.v1.OpenReply
+	39,  // 267: pstorage.meta.v1.Meta.Renew:output_type -> pstorage.meta.v1.RenewReply
+	41,  // 268: pstorage.meta.v1.Meta.Settled:output_type -> pstorage.meta.v1.SettledReply
+	43,  // 269: pstorage.meta.v1.Meta.CloseFile:output_type -> pstorage.meta.v1.CloseFileReply
+	7,   // 270: pstorage.meta.v1.Meta.SetLength:output_type -> pstorage.meta.v1.FileInfo
+	46,  // 271: pstorage.meta.v1.Meta.ReadContent:output_type -> pstorage.meta.v1.ReadContentReply
+	49,  // 272: pstorage.meta.v1.Meta.GetChunks:output_type -> pstorage.meta.v1.GetChunksReply
+	217, // 273: pstorage.meta.v1.Meta.GetPack:output_type -> pstorage.pack.v1.Located
+	7,   // 274: pstorage.meta.v1.Meta.RecoverPacked:output_type -> pstorage.meta.v1.FileInfo
+	51,  // 275: pstorage.meta.v1.Meta.Allocate:output_type -> pstorage.meta.v1.AllocateReply
+	53,  // 276: pstorage.meta.v1.Meta.Drop:output_type -> pstorage.meta.v1.DropReply
+	55,  // 277: pstorage.meta.v1.Meta.Space:output_type -> pstorage.meta.v1.SpaceReply
+	67,  // 278: pstorage.meta.v1.Meta.Snapshot:output_type -> pstorage.meta.v1.SnapshotReply
+	69,  // 279: pstorage.meta.v1.Meta.ListSnapshots:output_type -> pstorage.meta.v1.ListSnapshotsReply
+	72,  // 280: pstorage.meta.v1.Meta.DeleteSnapshot:output_type -> pstorage.meta.v1.DeleteSnapshotReply
+	74,  // 281: pstorage.meta.v1.Meta.ProtectSnapshot:output_type -> pstorage.meta.v1.ProtectSnapshotReply
+	76,  // 282: pstorage.meta.v1.Meta.OpenSnapshot:output_type -> pstorage.meta.v1.OpenSnapshotReply
+	7,   // 283: pstorage.meta.v1.Meta.Clone:output_type -> pstorage.meta.v1.FileInfo
+	7,   // 284: pstorage.meta.v1.Meta.CloneVolume:output_type -> pstorage.meta.v1.FileInfo
+	7,   // 285: pstorage.meta.v1.Meta.SwitchSnapshot:output_type -> pstorage.meta.v1.FileInfo
+	7,   // 286: pstorage.meta.v1.Meta.Flatten:output_type -> pstorage.meta.v1.FileInfo
+	82,  // 287: pstorage.meta.v1.Meta.Flattened:output_type -> pstorage.meta.v1.FlattenedReply
+	84,  // 288: pstorage.meta.v1.Meta.ListPending:output_type -> pstorage.meta.v1.ListPendingReply
+	7,   // 289: pstorage.meta.v1.Meta.SetIncoming:output_type -> pstorage.meta.v1.FileInfo
+	7,   // 290: pstorage.meta.v1.Meta.SetSchedule:output_type -> pstorage.meta.v1.FileInfo
+	7,   // 291: pstorage.meta.v1.Meta.SetQuota:output_type -> pstorage.meta.v1.FileInfo
+	89,  // 292: pstorage.meta.v1.Meta.Orders:output_type -> pstorage.meta.v1.Order
+	91,  // 293: pstorage.meta.v1.Meta.Hold:output_type -> pstorage.meta.v1.HoldReply
+	93,  // 294: pstorage.meta.v1.Meta.SnapshotFlushed:output_type -> pstorage.meta.v1.SnapshotFlushedReply
+	98,  // 295: pstorage.meta.v1.Meta.Status:output_type -> pstorage.meta.v1.StatusReply
+	136, // 296: pstorage.meta.v1.Meta.SetExport:output_type -> pstorage.meta.v1.Export
+	139, // 297: pstorage.meta.v1.Meta.DeleteExport:output_type -> pstorage.meta.v1.DeleteExportReply
+	147, // 298: pstorage.meta.v1.Meta.ListExports:output_type -> pstorage.meta.v1.ListExportsReply
+	141, // 299: pstorage.meta.v1.Meta.BindNbdClient:output_type -> pstorage.meta.v1.BindNbdClientReply
+	145, // 300: pstorage.meta.v1.Meta.UnbindNbdClient:output_type -> pstorage.meta.v1.UnbindNbdClientReply
+	145, // 301: pstorage.meta.v1.Meta.UnblockNbdClient:output_type -> pstorage.meta.v1.UnbindNbdClientReply
+	144, // 302: pstorage.meta.v1.Meta.ListClaims:output_type -> pstorage.meta.v1.Claims
+	145, // 303: pstorage.meta.v1.Meta.ClearClaims:output_type -> pstorage.meta.v1.UnbindNbdClientReply
+	149, // 304: pstorage.meta.v1.Meta.SetConfig:output_type -> pstorage.meta.v1.SetConfigReply
+	151, // 305: pstorage.meta.v1.Meta.CreateServer:output_type -> pstorage.meta.v1.CreateServerReply
+	112, // 306: pstorage.meta.v1.Meta.Members:output_type -> pstorage.meta.v1.MembersReply
+	114, // 307: pstorage.meta.v1.Meta.JoinMds:output_type -> pstorage.meta.v1.JoinMdsReply
+	117, // 308: pstorage.meta.v1.Meta.PresentMds:output_type -> pstorage.meta.v1.PresentMdsReply
+	135, // 309: pstorage.meta.v1.Meta.RemoveMds:output_type -> pstorage.meta.v1.RemoveMdsReply
+	119, // 310: pstorage.meta.v1.Meta.ListNodes:output_type -> pstorage.meta.v1.ListNodesReply
+	122, // 311: pstorage.meta.v1.Meta.RevokeNode:output_type -> pstorage.meta.v1.RevokeNodeReply
+	124, // 312: pstorage.meta.v1.Meta.CreateToken:output_type -> pstorage.meta.v1.CreateTokenReply
+	126, // 313: pstorage.meta.v1.Meta.ListTokens:output_type -> pstorage.meta.v1.ListTokensReply
+	129, // 314: pstorage.meta.v1.Meta.RevokeToken:output_type -> pstorage.meta.v1.RevokeTokenReply
+	133, // 315: pstorage.meta.v1.Meta.RotateAuthority:output_type -> pstorage.meta.v1.RotateAuthorityReply
+	131, // 316: pstorage.meta.v1.Meta.SetProtection:output_type -> pstorage.meta.v1.SetProtectionReply
+	153, // 317: pstorage.meta.v1.Meta.RemoveServers:output_type -> pstorage.meta.v1.RemoveServersReply
+	168, // 318: pstorage.meta.v1.ChunkServers.Attach:output_type -> pstorage.meta.v1.ToServer
+	217, // 319: pstorage.meta.v1.ChunkServers.LocatePack:output_type -> pstorage.pack.v1.Located
+	156, // 320: pstorage.meta.v1.ChunkServers.Starting:output_type -> pstorage.meta.v1.StartingReply
+	259, // [259:321] is the sub-list for method output_type
+	197, // [197:259] is the sub-list for method input_type
+	197, // [197:197] is the sub-list for extension type_name
+	197, // [197:197] is the sub-list for extension extendee
+	0,   // [0:197] is the sub-list for field type_name
 }
 
 func init() { file_meta_metapb_meta_proto_init() }
@@ -16891,6 +16988,7 @@ func file_meta_metapb_meta_proto_init() {
 		(*Command_Merge)(nil),
 		(*Command_AllowFlush)(nil),
 		(*Command_Revive)(nil),
+		(*Command_CatchUp)(nil),
 		(*Command_Pack)(nil),
 		(*Command_PrepareLost)(nil),
 	}
@@ -16900,7 +16998,7 @@ func file_meta_metapb_meta_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_meta_metapb_meta_proto_rawDesc), len(file_meta_metapb_meta_proto_rawDesc)),
 			NumEnums:      5,
-			NumMessages:   194,
+			NumMessages:   195,
 			NumExtensions: 0,
 			NumServices:   2,
 		},

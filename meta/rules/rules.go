@@ -29,11 +29,14 @@ var (
 	R6stale      = define("R6stale")      // a replica that is no member is durably stale
 	R6confirm    = define("R6confirm")    // an unverified replica is not dropped for the sake of one that is down
 	R6trial      = define("R6trial")      // members that are down leave a crashed chunk only if another one has a good or corroborated copy of every block
+	R6keep       = define("R6keep")       // an unverified member catches up in place if the chunk would be left with too few copies
+	R6compare    = define("R6compare")    // it serves again only when it has every block of a sound member
 	R6prefer     = define("R6prefer")     // the source is a replica whose operating system has not failed, if there is one
 	R6folder     = define("R6folder")     // a folder is its server's only if it was admitted last, and misses nothing that it had
 	R6revert     = define("R6revert")     // a chunk server that was set back while it ran serves no new client
 	R7prepare    = define("R7prepare")    // the target prepares before it is committed as syncing
 	R7bump       = define("R7bump")       // all in-sync replicas are bumped before the target pulls
+	R7keep       = define("R7keep")       // a member that is down stays until it is replaced, if the chunk has a single other copy
 	R7fresh      = define("R7fresh")      // a pull never overwrites newer writes
 	R7lease      = define("R7lease")      // a new lease ends rebuilds
 	R7open       = define("R7open")       // a rebuilt replica is in the activity log, since writes to it may still be in flight
@@ -44,6 +47,8 @@ var (
 	R9early      = define("R9early")      // an unverified replica lets a flush pass only once it is synced, or its loss is recorded
 	R9absent     = define("R9absent")     // a flush skips an unreachable server only if no chunk there has unflushed writes
 	R10          = define("R10")          // a replica whose data do not verify is reported and dropped
+	R10keep      = define("R10keep")      // a corrupt member is repaired in place, if the chunk has a single other copy
+	R10former    = define("R10former")    // a former member's block repairs a corrupt one only if it is proven to be current
 	R10lost      = define("R10lost")      // a block is given up only when no server is left that may have a good copy
 	R12          = define("R12")          // a replica is removed only after the metadata servers have removed its record
 	Atomic       = define("Atomic")       // an atomic write is in the journal as a whole before any of its blocks changes

@@ -4685,6 +4685,7 @@ type Change struct {
 	Outdated      bool                   `protobuf:"varint,800,opt,name=outdated,proto3" json:"outdated,omitempty"`                            // with lost: flushed writes may be lost too. The proposer checks the level
 	Revived       uint32                 `protobuf:"varint,980,opt,name=revived,proto3" json:"revived,omitempty"`                              // this former member becomes the only one: with outdated as it is, and otherwise salvaged
 	KeptLayer     uint32                 `protobuf:"varint,981,opt,name=kept_layer,json=keptLayer,proto3" json:"kept_layer,omitempty"`         // with revived and lost_blocks: it has set the layers above this one aside
+	Renew         bool                   `protobuf:"varint,900,opt,name=renew,proto3" json:"renew,omitempty"`                                  // the version rises even if the members stay (R6renew)
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -4815,6 +4816,13 @@ func (x *Change) GetKeptLayer() uint32 {
 		return x.KeptLayer
 	}
 	return 0
+}
+
+func (x *Change) GetRenew() bool {
+	if x != nil {
+		return x.Renew
+	}
+	return false
 }
 
 type CreateServer struct {
@@ -14189,7 +14197,7 @@ const file_meta_fsm_fsmpb_command_proto_rawDesc = "" +
 	"\acreated\x18\x02 \x01(\x03R\acreated\"3\n" +
 	"\x05Heard\x12\x14\n" +
 	"\x05epoch\x18\x01 \x01(\x04R\x05epoch\x12\x14\n" +
-	"\x05layer\x18\x02 \x01(\rR\x05layer\"\xfb\x02\n" +
+	"\x05layer\x18\x02 \x01(\rR\x05layer\"\x92\x03\n" +
 	"\x06Change\x12\x14\n" +
 	"\x05index\x18\x01 \x01(\rR\x05index\x12\x18\n" +
 	"\aversion\x18\x02 \x01(\x04R\aversion\x12\x12\n" +
@@ -14207,7 +14215,8 @@ const file_meta_fsm_fsmpb_command_proto_rawDesc = "" +
 	"\boutdated\x18\xa0\x06 \x01(\bR\boutdated\x12\x19\n" +
 	"\arevived\x18\xd4\a \x01(\rR\arevived\x12\x1e\n" +
 	"\n" +
-	"kept_layer\x18\xd5\a \x01(\rR\tkeptLayer\"\x86\x01\n" +
+	"kept_layer\x18\xd5\a \x01(\rR\tkeptLayer\x12\x15\n" +
+	"\x05renew\x18\x84\a \x01(\bR\x05renew\"\x86\x01\n" +
 	"\fCreateServer\x12\x18\n" +
 	"\aaddress\x18\x01 \x01(\tR\aaddress\x12\x12\n" +
 	"\x04host\x18\x02 \x01(\tR\x04host\x12\x18\n" +
