@@ -104,9 +104,8 @@ func (b *badBlock) addOthers(all []Answer) {
 		b.note(a, otherSilent, a.Kind == Silent)
 		b.note(a, otherCopy, a.Kind == Copy)
 		b.note(a, otherConfirmed, b.matches(a) || b.equals(a))
-		// Different versions of a block often share a CRC.
-		b.note(a, otherLikely, b.matches(a) && chunk.BlockCRC(b.id, b.number, a.Data) != b.code || b.equals(a))
-		b.note(a, otherClose, b.matches(a) && b.data != nil && burst(b.data, a.Data) <= maxBurst)
+		b.note(a, otherLikely, b.matchesHash(a) || b.equals(a))
+		b.note(a, otherProven, b.matchesHash(a) || b.matches(a) && b.data != nil && burst(b.data, a.Data) <= maxBurst)
 		b.addInvalid(a.Invalid)
 		if a.Kind == Marker && a.Code >= marker.Code { // any marker before Absent
 			marker = a
@@ -124,6 +123,12 @@ func (b *badBlock) note(a Answer, fact facts, holds bool) {
 // matches reports whether a copy matches the local checksum.
 func (b *badBlock) matches(a Answer) bool {
 	return a.Kind == Copy && chunk.Verify(b.id, b.number, b.code, a.Data)
+}
+
+// matchesHash is matches for a checksum that is no CRC. Different versions of a block often share
+// a CRC, but share a hash as rarely as damage passes it.
+func (b *badBlock) matchesHash(a Answer) bool {
+	return b.matches(a) && chunk.BlockCRC(b.id, b.number, a.Data) != b.code
 }
 
 // equals reports whether a copy equals the local data.

@@ -36,7 +36,7 @@ const (
 	otherCopy
 	otherConfirmed
 	otherLikely // confirmed, and not only by a CRC; that is no proof (R23)
-	otherClose  // it matches the local checksum, and differs from the local data in one short burst
+	otherProven // it matches the local hash, or matches the CRC and differs from the local data in one short burst
 
 	// The blocks of members that fail their checksums too. Two disks do not damage a block alike.
 	invalidEqual    // one equals the local data
@@ -137,7 +137,7 @@ var scrubRules = []blockRule{
 	{when: memberMarkerFits, do: replaceBlock, from: memberMarkerFits},
 	{when: memberConfirmed, do: replaceBlock, from: memberConfirmed},
 	{when: memberCopy | wiped, do: replaceBlock, from: memberCopy},
-	{when: otherClose, do: replaceBlock, from: otherClose},
+	{when: otherProven, do: replaceBlock, from: otherProven},
 	{when: otherSilent, do: awaitAnswer},
 	{do: declareLost, after: blocksLost},
 }

@@ -91,6 +91,7 @@ func eachDecision(h *chunk.Header, occasion facts, l localBlock, visit func(b *b
 			b.addOthers(others)
 			for _, a := range others {
 				b.note(a, otherLikely, l.name == hashedBlock && b.matches(a))
+				b.note(a, otherProven, l.name == hashedBlock && b.matches(a))
 			}
 			visit(b, i == 0)
 		}

@@ -9,6 +9,7 @@ import (
 	"pstorage/cs/journal"
 	"pstorage/cs/pack"
 	"pstorage/cs/storeapi"
+	"pstorage/meta/rules"
 )
 
 // Mending has the sources for the repair of bad blocks.
@@ -136,6 +137,9 @@ func (v *verifying) repairBlock(p badPart, member Answer, former []Answer, lossC
 	b := newBadBlock(l.format(), p.block, code, data, scrubbing)
 	b.addMember(member)
 	b.addOthers(former)
+	if v.s.options.LeftOut.Has(rules.R10former) {
+		b.note(b.answers[otherCopy], otherProven, b.facts&otherCopy != 0)
+	}
 	switch rule := decideBlock(b.facts); {
 	case rule.do == replaceBlock:
 		return v.written(l, replaceInUse(l, b, b.answers[rule.from]))

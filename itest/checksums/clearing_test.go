@@ -15,6 +15,9 @@ import (
 
 var access = storeapi.Access{Epoch: 1, Version: 1, Layer: 1}
 
+// firstFile is the file of the first layer of id.
+const firstFile = "cs/chunks/01/0000000000000401-000000/00000007.00000001"
+
 // crashedWithCorruptBlock returns a store whose process was killed. The first sector of its first
 // block is zeroed.
 func crashedWithCorruptBlock(t *testing.T) *store.Store {
@@ -28,7 +31,7 @@ func crashedWithCorruptBlock(t *testing.T) *store.Store {
 	must(t, s.Write(id, access, chunk.BlockSize, data, []uint32{chunk.BlockSum(id, 1, data)}, true))
 	fsys.Restart(false)
 	_ = s.Close()
-	must(t, chunkdamage.Named("data sector zeroed").Apply(fsys, "cs/chunks/01/0000000000000401-000000/00000007.00000001", 0))
+	must(t, chunkdamage.Named("data sector zeroed").Apply(fsys, firstFile, 0))
 	s, err = store.Open(fsys, "cs", store.Options{})
 	must(t, err)
 	t.Cleanup(func() { _ = s.Close() })
