@@ -37,6 +37,7 @@ type dropRequest struct {
 	vs      *volumeServer
 	reason  failure
 	refused bool // the metadata servers refused: there is no other good replica
+	write   bool // a write waits for it
 }
 
 // chunkState is what the holder knows of a chunk: its map, its locked ranges, its failures. mu
@@ -151,12 +152,15 @@ func (ch *chunkState) unlockSpan(f *fragment, freed *fragmentList) {
 func (ch *chunkState) requestDrop(vs *volumeServer, what failure, write bool) {
 	for i := range ch.dropRequests {
 		if c := &ch.dropRequests[i]; c.vs == vs {
-			c.refused = c.refused && !write
+			c.refused, c.write = c.refused && !write, c.write || write
 			return
 		}
 	}
-	ch.dropRequests = append(ch.dropRequests, dropRequest{vs: vs, reason: what})
+	ch.dropRequests = append(ch.dropRequests, dropRequest{vs: vs, reason: what, write: write})
 }
+
+// mayRepair reports whether the replica may be repaired instead (R10keep).
+func (c dropRequest) mayRepair() bool { return c.reason == failedSum && !c.write }
 
 // awaitsDrop reports whether the metadata servers have yet to answer a request to drop a replica.
 // ch.mu is held.

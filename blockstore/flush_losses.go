@@ -116,7 +116,16 @@ func (v *Volume) compareLosses(ch *chunkState, m *metapb.Chunk) {
 	v.log.Error("unflushed writes were lost: no replica is known to have kept them", "chunk", ch.index)
 	v.metrics.losses.Add(1)
 	v.losses.note(ch.unflushed)
+	v.needFlush(ch)
 	v.losses.untold.Store(true)
+}
+
+// needFlush makes the next flush reach all members of a chunk that has lost writes. One of them may
+// have kept a lost write, and must have caught up before a snapshot is shown (R11verified). ch.mu
+// is held.
+func (v *Volume) needFlush(ch *chunkState) {
+	ch.inherited = v.losses.begun.Load() + 1
+	ch.members(func(vs *volumeServer) { vs.dirty.Store(true) })
 }
 
 // askLosses reads the maps of all chunks with unflushed writes, or with all those of every chunk,

@@ -14,6 +14,8 @@ func (v *Volume) dropChunks(list []*chunkState) (irreplaceable []*chunkState) {
 	type key struct {
 		vs   *volumeServer
 		what failure
+
+		mayRepair bool
 	}
 	groups := map[key][]uint32{}
 	for _, ch := range list {
@@ -22,7 +24,8 @@ func (v *Volume) dropChunks(list []*chunkState) (irreplaceable []*chunkState) {
 		for _, c := range ch.dropRequests {
 			if ch.has(c.vs) {
 				kept = append(kept, c)
-				groups[key{c.vs, c.reason}] = append(groups[key{c.vs, c.reason}], ch.index)
+				k := key{c.vs, c.reason, c.mayRepair()}
+				groups[k] = append(groups[k], ch.index)
 			}
 		}
 		ch.dropRequests = kept
@@ -30,7 +33,10 @@ func (v *Volume) dropChunks(list []*chunkState) (irreplaceable []*chunkState) {
 	}
 	for k, all := range groups {
 		for indices := range slices.Chunk(all, mapBatch) {
-			rep := v.drop(k.vs, &metapb.DropRequest{Indices: indices, Reason: k.what.String(), Corrupt: k.what == failedSum})
+			rep := v.drop(k.vs, &metapb.DropRequest{Indices: indices, Reason: k.what.String(), Corrupt: k.what == failedSum, MayRepair: k.mayRepair})
+			for _, index := range rep.GetRepairing() {
+				v.table.get(index).forgetRepairable(k.vs)
+			}
 			for _, m := range rep.GetRefused() {
 				ch := v.table.get(m.Index)
 				if v.dropRefused(ch, k.vs); k.what == failedMissing {
@@ -40,6 +46,13 @@ func (v *Volume) dropChunks(list []*chunkState) (irreplaceable []*chunkState) {
 		}
 	}
 	return irreplaceable
+}
+
+// forgetRepairable ends the request to drop a replica that is being repaired.
+func (ch *chunkState) forgetRepairable(vs *volumeServer) {
+	ch.mu.Lock()
+	defer ch.mu.Unlock()
+	ch.dropRequests = slices.DeleteFunc(ch.dropRequests, func(c dropRequest) bool { return c.vs == vs && c.mayRepair() })
 }
 
 func (k failure) String() string {
@@ -67,6 +80,9 @@ func (v *Volume) drop(vs *volumeServer, req *metapb.DropRequest) *metapb.DropRep
 	}
 	v.metrics.dropped.Add(int64(len(rep.Dropped)))
 	if len(rep.Dropped) == 0 && req.Reason == metapb.ReasonSlow { // the server is only busy, or is needed
+		return rep
+	}
+	if len(rep.Dropped)+len(rep.Refused) == 0 && len(rep.Repairing) > 0 {
 		return rep
 	}
 	if len(rep.Dropped) == 0 && len(rep.Refused) > 0 {

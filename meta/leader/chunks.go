@@ -3,6 +3,7 @@ package leader
 import (
 	"context"
 	"errors"
+	"slices"
 
 	"pstorage/meta/chunks/recovery"
 	"pstorage/meta/chunks/sessions"
@@ -129,6 +130,8 @@ func (l *Leader) drop(ctx context.Context, in *metapb.DropRequest) (out *metapb.
 				continue
 			}
 			switch verdict := recovery.MayDrop(recovery.Judged(survivors(l.sessions, in, f, &c), l.LeftOut()), k, &c, in.Server); {
+			case verdict == recovery.Drop && in.MayRepair && slices.Contains(c.Insync, in.Server) && l.recovery.RepairsInPlace(k, &c, in.Server):
+				out.Repairing = append(out.Repairing, k.Index)
 			case verdict == recovery.Drop && !reconnecting && len(c.Insync) > minMembers &&
 				(in.Reason != metapb.ReasonSlow || l.dropGuard.excludeSlow(l.sessions, f, in, k, &c)):
 				if len(changes.Changes) == maxDrops {
@@ -150,6 +153,7 @@ func (l *Leader) drop(ctx context.Context, in *metapb.DropRequest) (out *metapb.
 	}
 	if err == nil && in.Corrupt {
 		l.scrub.Ask(in.Server, toVerify)
+		l.recovery.Repair(in.Server, in.File, out.Repairing)
 	}
 	if err == nil && in.All && in.Reason == metapb.ReasonUnanswered && !reconnecting {
 		l.sessions.Unanswered(in.Server, in.Client.Host) // first of all, so that recovery does not take the server back at once

@@ -20,7 +20,9 @@ type Stream = grpc.BidiStreamingServer[metapb.FromServer, metapb.ToServer]
 // command executes one command and answers. Pulls, clearings, verifications and merges run in
 // goroutines of their own.
 func (s *process) command(p *pipe, c *metapb.Command, work *sync.WaitGroup) {
-	if c.GetPull() != nil || c.GetClearUnverified() != nil || c.GetVerify() != nil || c.GetMend() != nil || c.GetMerge() != nil || c.GetExamine() != nil {
+	switch c.Command.(type) {
+	case *metapb.Command_Pull, *metapb.Command_ClearUnverified, *metapb.Command_CatchUp,
+		*metapb.Command_Verify, *metapb.Command_Mend, *metapb.Command_Merge, *metapb.Command_Examine:
 		work.Go(func() { s.answer(p, c) })
 		return
 	}
@@ -111,6 +113,15 @@ func (s *Server) do(c *metapb.Command) (errs []string) {
 		errs = []string{""}
 	case c.GetClearUnverified() != nil:
 		errs = []string{s.clear(c.GetClearUnverified())}
+	case c.GetCatchUp() != nil:
+		errs = []string{s.catchUp(c.GetCatchUp().Pull)}
+	case c.GetAllowFlush() != nil:
+		for _, ch := range c.GetAllowFlush().Lost {
+			s.update(ch, func(r *Replica) { r.LossRecorded = true })
+		}
+		for _, ch := range c.GetAllowFlush().Intact {
+			errs = append(errs, s.allowFlush(keyOf(ch)))
+		}
 	case c.GetMend() != nil:
 		errs = []string{s.update(c.GetMend().Chunk, func(r *Replica) { r.Damaged = false })}
 	}
@@ -164,8 +175,8 @@ func (s *Server) prepare(ch *metapb.PrepareChunk) string {
 	return ""
 }
 
-// pull checks R7bump: every in-sync replica has the version already, and the chunk is reconciled
-// (R7lease).
+// pull checks R7bump: every in-sync replica that is up has the version already, and the chunk is
+// reconciled (R7lease).
 func (s *Server) pull(p *metapb.Pull) string {
 	k := keyOf(p.Chunk)
 	c, _ := s.record(k)
@@ -174,7 +185,7 @@ func (s *Server) pull(p *metapb.Pull) string {
 	}
 	for _, id := range c.Insync {
 		other := s.c.servers[id]
-		if v := other.Replica(k).Version; v < p.Chunk.Version {
+		if v := other.Replica(k).Version; v < p.Chunk.Version && (other.running() || id == p.Source) {
 			s.c.T.Errorf("R7bump: server %d pulls %v at version %d, server %d is at %d", s.ID, k, p.Chunk.Version, id, v)
 		}
 	}
@@ -210,6 +221,23 @@ func (s *Server) clear(a *metapb.ClearUnverified) string {
 	return s.update(a.Chunk, func(r *Replica) {
 		r.State, r.Cause, r.Version = sessions.StateInSync, sessions.CauseNone, max(r.Version, a.Chunk.Version)
 	})
+}
+
+// catchUp checks R6renew: the replica and its source have the version already.
+func (s *Server) catchUp(p *metapb.Pull) string {
+	k := keyOf(p.Chunk)
+	source := s.c.servers[p.Source].Replica(k)
+	if source.Cause != sessions.CauseNone || source.Version != p.Chunk.Version || s.Replica(k).Version != p.Chunk.Version {
+		return "the source is unverified, or the versions differ"
+	}
+	return s.update(p.Chunk, func(r *Replica) { r.Cause, r.LossRecorded = sessions.CauseNone, false })
+}
+
+func (s *Server) allowFlush(k fsm.ChunkKey) string {
+	if r := s.Replica(k); r.Cause > sessions.CauseProcessDied && !r.LossRecorded {
+		return "the replica is unverified"
+	}
+	return ""
 }
 
 func (s *Server) running() bool {

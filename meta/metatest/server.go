@@ -23,6 +23,8 @@ type Replica struct {
 	Lost    bool // all its blocks are lost
 	Unused  bool // nothing was written to it
 	Layer   uint32
+
+	LossRecorded bool // flushes may pass it although it is unverified
 }
 
 // run is one process of a server.
@@ -122,7 +124,7 @@ func (s *Server) Crash(cause uint32, chunks ...fsm.ChunkKey) {
 	defer s.mu.Unlock()
 	for _, k := range chunks {
 		r := s.replicas[k]
-		r.Cause = max(r.Cause, cause)
+		r.Cause, r.LossRecorded = max(r.Cause, cause), false
 		s.replicas[k] = r
 	}
 }

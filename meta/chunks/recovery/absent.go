@@ -55,16 +55,17 @@ func (e *Engine) BriefWait(v *fsm.View, file uint64) (time.Duration, bool) {
 }
 
 // over reports whether a chunk has waited long enough. Maintenance does not extend the wait.
-func (w absenceWait) over(v *fsm.View, file uint64, r resolution, up map[uint32]*sessions.Session) bool {
+// losesWrites says that continuing without the absent members would commit a new loss.
+func (w absenceWait) over(v *fsm.View, file uint64, absent []uint32, losesWrites bool, up map[uint32]*sessions.Session) bool {
 	grace := w.grace()
 	if !slices.ContainsFunc(slices.Collect(maps.Values(up)), func(s *sessions.Session) bool { return s.Age() >= grace }) {
 		return false // all may have been down for long, and are starting now
 	}
 	limit := grace
-	if r.lost && !w.isUrgent(v, file) {
+	if losesWrites && !w.isUrgent(v, file) {
 		limit = w.offlineAfter
 	}
-	return !slices.ContainsFunc(r.absent, func(server uint32) bool {
+	return !slices.ContainsFunc(absent, func(server uint32) bool {
 		since := w.sessions.DownSince(server)
 		return since.IsZero() || w.sessions.MayComeBack(server) || time.Since(since) < limit && !w.sessions.DiskFailed(server)
 	})

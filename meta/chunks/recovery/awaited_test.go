@@ -1,6 +1,7 @@
 package recovery_test
 
 import (
+	"errors"
 	"sync"
 	"sync/atomic"
 	"testing"
@@ -39,6 +40,9 @@ func TestAnAwaitedChunkIsVerifiedAndRebuiltBeforeAllOthers(t *testing.T) {
 					if order := m.GetClearUnverified(); order != nil && !order.Awaited {
 						begun.Store(order.Chunk.Index, true)
 						<-stall
+					}
+					if m.GetMend() != nil {
+						return errors.New("input/output error")
 					}
 					return nil
 				})

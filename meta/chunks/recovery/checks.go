@@ -73,6 +73,13 @@ func (c *checks) state(id checkID, check func(context.Context) error) checkState
 	return checkPending
 }
 
+// forget makes the next call of state repeat a check.
+func (c *checks) forget(id checkID) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	delete(c.results, id)
+}
+
 func (c *checks) run(ctx context.Context) {
 	var work sync.WaitGroup
 	defer work.Wait()
@@ -98,7 +105,7 @@ func (c *checks) perform(ctx context.Context, id checkID, check func(context.Con
 	r := checkResult{checkPassed, time.Now().Add(passedFor)}
 	if err != nil {
 		r = checkResult{checkFailed, time.Now().Add(failedFor)}
-		c.log.Info("keeping a replica until another one is verified", "file", id.key.File, "chunk", id.key.Index, "error", err)
+		c.log.Info("cannot verify or repair a replica", "file", id.key.File, "chunk", id.key.Index, "error", err)
 	}
 	c.mu.Lock()
 	delete(c.running, id)

@@ -8,11 +8,10 @@ import (
 	"pstorage/meta/chunks/balance"
 	"pstorage/meta/chunks/placement"
 	"pstorage/meta/fsm"
-	"pstorage/meta/fsm/fsmpb"
 	"pstorage/meta/metapb"
 )
 
-// dropPostponed drops those replicas on hosts in maintenance that a chunk cannot wait for.
+// dropPostponed has those replicas on hosts in maintenance replaced that a chunk cannot wait for.
 func (e *Engine) dropPostponed(ctx context.Context) error {
 	if e.stopped || time.Now().Before(e.nextPostponed) {
 		return nil
@@ -24,7 +23,7 @@ func (e *Engine) dropPostponed(ctx context.Context) error {
 			if !s.Dropped && e.sessions.Postponed(s.Id, p.set.OfflineAfter) {
 				p.view, p.fleet = v, e.sessions.Fleet(v, p.set)
 				p.candidates = p.fleet.Candidates()
-				p.dropEndangered(s.Id, &drops)
+				e.retire(v, s.Id, func(k fsm.ChunkKey, c *fsm.Chunk) bool { return p.cannotWait(k, c, s.Id) }, &drops)
 			}
 		}
 		return nil
@@ -36,19 +35,6 @@ func (e *Engine) dropPostponed(ctx context.Context) error {
 		return err
 	}
 	return e.commitDrops(ctx, &drops)
-}
-
-func (p *planner) dropEndangered(server uint32, drops *changes) {
-	var c fsm.Chunk
-	p.view.Replicas(server, func(b *fsm.Block) bool {
-		return b.Each(func(index uint32) bool {
-			k := fsm.ChunkKey{File: b.File, Index: index}
-			if p.view.Chunk(k, &c) && p.cannotWait(k, &c, server) && MayDrop(p.sessions, k, &c, server) == Drop {
-				drops.add(k, &fsmpb.Change{Version: c.Version, Drop: []uint32{server}})
-			}
-			return drops.count < maxEntry
-		})
-	})
 }
 
 // cannotWait reports whether a chunk needs a rebuild that a member in maintenance would hold up

@@ -68,6 +68,9 @@ func (c condition) damage() damage {
 	return intact
 }
 
+// sound reports whether a replica can serve, and no damage is known.
+func (c condition) sound() bool { return c.up && !c.gone && !c.unverified() && c.damage() == intact }
+
 // verified reports whether a replica is sound, or can be repaired in place.
 func (c condition) verified() bool { return !c.unverified() && c.damage() != unusable }
 

@@ -9,12 +9,10 @@ import (
 
 	"pstorage/meta/config"
 	"pstorage/meta/fsm"
-	"pstorage/meta/fsm/fsmpb"
 	"pstorage/meta/metapb"
 )
 
-// dropOffline drops the replicas of servers that have been away for too long, so that they are
-// rebuilt elsewhere.
+// dropOffline has the replicas of servers that have been away for too long rebuilt elsewhere.
 func (e *Engine) dropOffline(ctx context.Context) error {
 	if time.Now().Before(e.nextOffline) {
 		return nil
@@ -29,7 +27,7 @@ func (e *Engine) dropOffline(ctx context.Context) error {
 		}
 		e.anyOffline = len(gone) > 0
 		for _, server := range gone {
-			e.dropServer(v, server, &drops)
+			e.retire(v, server, func(fsm.ChunkKey, *fsm.Chunk) bool { return true }, &drops)
 		}
 		return nil
 	})
@@ -178,17 +176,4 @@ func (e *Engine) offline(v *fsm.View, after time.Duration) (out []uint32) {
 		}
 	}
 	return out
-}
-
-func (e *Engine) dropServer(v *fsm.View, server uint32, drops *changes) {
-	var c fsm.Chunk
-	v.Replicas(server, func(b *fsm.Block) bool {
-		return b.Each(func(index uint32) bool {
-			k := fsm.ChunkKey{File: b.File, Index: index}
-			if v.Chunk(k, &c) && MayDrop(Judged(e.sessions, e.leader.LeftOut()), k, &c, server) == Drop {
-				drops.add(k, &fsmpb.Change{Version: c.Version, Drop: []uint32{server}})
-			}
-			return drops.count < maxEntry
-		})
-	})
 }

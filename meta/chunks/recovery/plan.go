@@ -89,6 +89,7 @@ func (p *planner) look(scan func(*fsm.View)) error {
 // them, so it searches some chunks further.
 func (p *planner) scan(v *fsm.View) {
 	p.scanAwaited()
+	p.scanKept()
 	seen, left := 0, false
 	next, count := fsm.ChunkKey{}, 0
 	v.Watch(p.count, p.place, func(insync int, k fsm.ChunkKey) bool {
@@ -107,8 +108,13 @@ func (p *planner) scan(v *fsm.View) {
 // rebuilt.
 func (p *planner) chunk(k fsm.ChunkKey) bool {
 	var c fsm.Chunk
+	return !p.view.Chunk(k, &c) || p.decide(k, &c)
+}
+
+// decide is chunk for a given record.
+func (p *planner) decide(k fsm.ChunkKey, c *fsm.Chunk) bool {
 	clearing, inBatch := p.clearing[k]
-	if p.active[k] != nil || clearing || inBatch && !p.hurried[k] || !p.view.Chunk(k, &c) {
+	if p.active[k] != nil || clearing || inBatch && !p.hurried[k] {
 		return true
 	}
 	if len(c.Syncing) > 0 { // of an attempt that has ended
@@ -116,11 +122,11 @@ func (p *planner) chunk(k fsm.ChunkKey) bool {
 		return true
 	}
 	f := p.file(k.File)
-	if f != nil && len(p.active) >= maxActive && !urgent(&c, f) {
+	if f != nil && len(p.active) >= maxActive && !urgent(c, f) {
 		return false
 	}
-	if p.may(k, &c, f) {
-		p.fill(k, &c, f)
+	if p.may(k, c, f) {
+		p.fill(k, c, f)
 	}
 	return true
 }
@@ -240,7 +246,7 @@ func (p *planner) choose(k fsm.ChunkKey, c *fsm.Chunk, f *fsm.File, need int) (t
 		limit *= 2
 	}
 	taken := p.fleet.Places(p.fleet.Staying(c.Insync))
-	var corrupt []uint32
+	var corrupt, full []uint32
 	away := 0
 	for _, former := range c.Former {
 		place := p.fleet.Place(former.Server)
@@ -259,6 +265,8 @@ func (p *planner) choose(k fsm.ChunkKey, c *fsm.Chunk, f *fsm.File, need int) (t
 		case p.awaits(c, former.Server), p.unreachableLately(k.File, former.Server),
 			p.usable(former.Server, k, math.MaxInt): // busy with other resyncs
 			away++
+		case p.isOnlyFull(former.Server, k, limit):
+			full = append(full, former.Server)
 		}
 	}
 	switch {
@@ -273,9 +281,20 @@ func (p *planner) choose(k fsm.ChunkKey, c *fsm.Chunk, f *fsm.File, need int) (t
 	fresh, busy := p.pickNewcomers(c, f, p.newcomers(k, c, limit), len(c.Insync)+len(targets), need, taken)
 	for _, s := range fresh {
 		targets = append(targets, target{s, false})
+		taken = append(taken, p.fleet.Place(s))
 	}
-	// If no other server has space, corrupt replicas are removed to be replaced.
-	if len(fresh) < need && !busy && len(corrupt) > 0 && p.survivors.haveIntact(k, c) {
+	if need -= len(fresh); need == 0 || busy {
+		return targets
+	}
+	// No other server has space. A resync of overwritten blocks needs none.
+	for _, s := range full {
+		if place := p.fleet.Place(s); need > 0 && p.fits(place, want, taken) && p.survivors.beforeRebuild(k, c, s) == checkPassed {
+			targets, taken = append(targets, target{s, true}), append(taken, place)
+			need--
+		}
+	}
+	// Corrupt replicas are removed to be replaced.
+	if need > 0 && len(corrupt) > 0 && p.survivors.haveIntact(k, c) {
 		for _, s := range corrupt {
 			p.purge[s] = append(p.purge[s], k)
 		}
@@ -316,8 +335,22 @@ func (p *planner) usable(server uint32, k fsm.ChunkKey, limit int) bool {
 // replica of the chunk is being removed there, no rebuild of the chunk has just failed there, and
 // fewer than limit are under way there.
 func (p *planner) accepts(c placement.Candidate, k fsm.ChunkKey, limit int) bool {
-	return p.fleet.Admit(c.Server, balance.Urgent, 0) == balance.Fits && p.targets[c.Server] < limit && p.sessions.Get(c.Server) != nil &&
-		!p.pauses.on(k, c.Server) && !p.removing[replica{c.Server, k}]
+	return p.fleet.Admit(c.Server, balance.Urgent, 0) == balance.Fits && p.isFree(c.Server, k, limit)
+}
+
+func (p *planner) isFree(server uint32, k fsm.ChunkKey, limit int) bool {
+	return p.targets[server] < limit && p.sessions.Get(server) != nil && !p.pauses.on(k, server) && !p.removing[replica{server, k}]
+}
+
+// isOnlyFull reports whether a server with a stale replica lacks nothing but space. If the
+// resync has failed there lately, it probably needs some, and is repeated only for a waiting write.
+func (p *planner) isOnlyFull(server uint32, k fsm.ChunkKey, limit int) bool {
+	isCandidate := slices.ContainsFunc(p.candidates, func(c placement.Candidate) bool { return c.Server == server })
+	if !isCandidate || !p.isFree(server, k, limit) {
+		return false
+	}
+	failedLately := !p.pauses.lastTried(k, server, asTarget).IsZero()
+	return !failedLately || p.hurried[k]
 }
 
 // newcomers returns the candidates that have no replica of the chunk, not even a stale one.

@@ -387,7 +387,7 @@ func (e *Engine) pullOne(a *attempt, server uint32, rate uint64, streams int) er
 		}
 	}
 	defer freeHost()
-	layers, err := e.layers(a)
+	layers, err := e.layers(a.key.File)
 	if err != nil {
 		return err
 	}
@@ -403,7 +403,7 @@ func (e *Engine) pullOne(a *attempt, server uint32, rate uint64, streams int) er
 			e.leader.VerifyReplica(source.ID, a.key)
 		}
 		if errors.Is(err, sessions.ErrTimeout) || a.ctx.Err() != nil {
-			e.cancelPull(a, t)
+			e.cancelPull(a.at(), t)
 		}
 		if r.GetSourceFailed() {
 			return sourceError{err}
@@ -421,14 +421,14 @@ func (e *Engine) pullOne(a *attempt, server uint32, rate uint64, streams int) er
 // and the bump, the target may have missed some of them (R11), so it has to pull that layer too.
 // Layers of deleted snapshots are left out: the target counts them as gone, as the source may do
 // already (R11gone). That makes the target merge them, so they are listed while it must not.
-func (e *Engine) layers(a *attempt) (layers []uint32, err error) {
+func (e *Engine) layers(file uint64) (layers []uint32, err error) {
 	mayMerge := e.sessions.MayMerge()
 	err = e.leader.View(func(v *fsm.View) error {
-		f, err := v.File(a.key.File)
+		f, err := v.File(file)
 		switch {
 		case err != nil:
 		case mayMerge:
-			layers = v.Standing(a.key.File, f.Node)
+			layers = v.Standing(file, f.Node)
 		default:
 			layers = slices.Clone(f.Node.Layers)
 		}
@@ -450,12 +450,12 @@ func (e *Engine) packs(k fsm.ChunkKey) (all []*packpb.Identity) {
 }
 
 // cancelPull tells the target that the engine does not wait for the pull any more.
-func (e *Engine) cancelPull(a *attempt, t *sessions.Session) {
+func (e *Engine) cancelPull(at *metapb.ChunkAt, t *sessions.Session) {
 	ctx, cancel := context.WithTimeout(context.Background(), time.Second)
 	defer cancel()
-	_, err := t.Do(ctx, &metapb.Command{Command: &metapb.Command_Cancel{Cancel: &metapb.CancelPull{Chunk: a.at()}}}, time.Second)
+	_, err := t.Do(ctx, &metapb.Command{Command: &metapb.Command_Cancel{Cancel: &metapb.CancelPull{Chunk: at}}}, time.Second)
 	if err != nil {
-		e.log.Info("cannot cancel a replica transfer", "server", t.ID, "file", a.key.File, "chunk", a.key.Index, "error", err)
+		e.log.Info("cannot cancel a replica transfer", "server", t.ID, "file", at.File, "chunk", at.Index, "error", err)
 	}
 }
 

@@ -25,16 +25,19 @@
 // Chunks that cannot be written go first. Since a batch waits for the slowest of its servers, it
 // combines chunks that need the same servers, and each chunk is done when its own pulls are.
 //
-// # Unverified replicas (source.go, unverified.go, absent.go)
+// # Unverified replicas (source.go, unverified.go, absent.go, catchup.go)
 //
-//  1. An unverified replica leaves the chunk if another one in sync is up and sound.
+//  1. If enough replicas in sync are up and sound, an unverified one leaves the chunk. If too few
+//     are, it catches up with one of them in place.
 //  2. Otherwise, members that are down leave after a wait, if a trial shows that no block needs
 //     them.
 //  3. If all are unverified, and all are up, the best is cleared with the chunk's next version.
-//  4. Then the others leave.
+//  4. Then the others catch up with it.
 //
 // If the best one has lost power, too, that loss is committed before it serves clients (R9loss).
-// A corrupt replica leaves only after the others were verified (survivors.go).
+// A corrupt replica leaves only after the others were verified (survivors.go). Beside a single
+// other one, it is repaired in place (repair.go), and a member that is down stays until it is
+// replaced (replace.go).
 //
 // # Metadata that miss changes (follow.go, verify_metadata.go, verify_files.go)
 //
@@ -85,8 +88,8 @@
 // # Goroutines
 //
 //   - Run decides.
-//   - Each batch of rebuilds, and each batch of replicas to be cleared, has one that carries it
-//     out, and one more for each pull or clearing under way.
+//   - Each batch of rebuilds, and each batch of replicas to be cleared or to catch up, has one that
+//     carries it out, and one more for each replica.
 //   - Sweeping has one, and one more for each server under way.
 //   - Each kind of check (checks.go) has two, and one more for each chunk and replica under way.
 //   - Taking over has one, and one more for each file under way.
@@ -182,6 +185,7 @@ type Engine struct {
 	unproven  unproven
 	survivors survivors
 	surplus   *checks
+	repairs   *checks
 	meter     meter
 	revivals  revivals
 
@@ -192,6 +196,7 @@ type Engine struct {
 	nextCount   time.Time
 	unmissed    map[uint32]bool // offline servers that no chunk misses a replica of
 	nextLost    time.Time
+	kept        map[uint32][]fsm.ChunkKey    // by server: chunks in which it stays until it is replaced
 	unheard     map[uint32]*sessions.Session // servers whose next message the last judge has waited for
 
 	nextPostponed time.Time
@@ -215,6 +220,7 @@ func New(l Leader, s *sessions.Registry, log *slog.Logger) *Engine {
 		setbacks: setbacks{files: map[uint64]*failingChunk{}}}
 	e.survivors, e.surplus = survivors{newChecks(maxSurvivorChecks, log, e.Kick), s}, newChecks(2*maxMoves, log, e.Kick)
 	e.revivals.turn = make(chan struct{}, 1)
+	e.repairs, e.kept = newChecks(maxRepairs, log, e.Kick), map[uint32][]fsm.ChunkKey{}
 	return e
 }
 
@@ -240,6 +246,7 @@ func (e *Engine) Run(ctx context.Context) {
 	e.work.Go(func() { e.sweepLoop(ctx) })
 	e.work.Go(func() { e.survivors.run(ctx) })
 	e.work.Go(func() { e.surplus.run(ctx) })
+	e.work.Go(func() { e.repairs.run(ctx) })
 	if e.leader.TakesOver() {
 		e.work.Go(func() { e.takeOverLoop(ctx) })
 	}

@@ -662,12 +662,16 @@ func TestNothingIsRebuiltOnAReplicaThatIsBeingRemoved(t *testing.T) {
 
 func TestAFullServerIsNotRebuiltOnto(t *testing.T) {
 	play(t, func(t *testing.T, c *scene) {
-		c.s[2].SetFree(0)
+		c.Config("mds.wd.offline_tout", "5s")
+		c.Config("mds.wd.rebalance", "0")
+		c.add(1)
+		c.s[3].SetFree(0)
 		time.Sleep(3 * time.Second)
+		c.s[2].Stop()
 		c.drop(t, 2)
 		c.Never(30*time.Second, "rebuilt without room", func() bool { return !c.whole(0, 1) })
-		c.s[2].SetFree(1 << 40)
-		c.Within(5*time.Second, "rebuilt", func() bool { return c.whole(0, 1, 2) })
+		c.s[3].SetFree(1 << 40)
+		c.Within(5*time.Second, "rebuilt", func() bool { return c.whole(0, 1, 3) })
 	})
 }
 

@@ -54,6 +54,15 @@ func (s *Session) Unusable(k fsm.ChunkKey) {
 	s.unusableAt = time.Now()
 }
 
+// Refused records that an unverified replica has failed to catch up, unless worse is known.
+func (s *Session) Refused(k fsm.ChunkKey) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.unsound[ProcessDied].Has(k) || s.unsound[MachineDied].Has(k) {
+		s.mark(k, Unreadable)
+	}
+}
+
 // Cleared records that a replica is no longer unverified. Clearing does not repair all damage.
 func (s *Session) Cleared(k fsm.ChunkKey) {
 	s.mu.Lock()
