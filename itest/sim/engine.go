@@ -149,6 +149,11 @@ func (e *slowEngine) Merge(id chunk.ID, pace func(bytes int) error) error {
 	return e.Store.Merge(id, pace)
 }
 
+func (e *slowEngine) CatchUp(id chunk.ID, a storeapi.Access, off uint32, codes []uint32, data []byte) error {
+	e.slow.wait(e.rand)
+	return e.Store.CatchUp(id, a, off, codes, data)
+}
+
 func (e *slowEngine) Pull(id chunk.ID, version uint64, layer, below, off uint32, codes []uint32, data []byte) (int, error) {
 	e.slow.wait(e.rand)
 	return e.Store.Pull(id, version, layer, below, off, codes, data)

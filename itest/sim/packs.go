@@ -6,6 +6,7 @@ import (
 	"maps"
 	"math/rand/v2"
 	"slices"
+	"sync"
 	"time"
 
 	"google.golang.org/grpc"
@@ -142,7 +143,8 @@ func (s *Sim) strayShards() (found string) {
 }
 
 // orderTap shows a script the orders about packs before their chunk server gets them. Each waits
-// for the script alone, and other messages pass it.
+// for the script alone, and other messages pass it. It also reports each command and its result as
+// a step.
 type orderTap struct {
 	metapb.ChunkServersClient
 	server *chunkServer
@@ -156,7 +158,7 @@ func (t orderTap) Attach(ctx context.Context, options ...grpc.CallOption) (attac
 	if err != nil {
 		return nil, err
 	}
-	tapped := &tappedStream{attachStream: stream, s: t.server.s, messages: make(chan *metapb.ToServer), ended: make(chan struct{})}
+	tapped := &tappedStream{attachStream: stream, s: t.server.s, server: t.server, messages: make(chan *metapb.ToServer), ended: make(chan struct{})}
 	go tapped.pump(ctx, t.server)
 	return tapped, nil
 }
@@ -170,6 +172,8 @@ func (t orderTap) LocatePack(ctx context.Context, in *packpb.GetPackRequest, opt
 type tappedStream struct {
 	attachStream
 	s        *Sim
+	server   *chunkServer
+	steps    sync.Map // the IDs of the commands that were steps
 	withheld *metapb.FromServer
 	messages chan *metapb.ToServer
 	ended    chan struct{}
@@ -193,6 +197,10 @@ func (t *tappedStream) pump(ctx context.Context, c *chunkServer) {
 		if order != nil && order.GetSurvey() == nil {
 			c.s.countOrder(order)
 		}
+		if command := m.GetCommand(); command != nil && order.GetSurvey() == nil {
+			t.steps.Store(command.Id, true)
+			t.step()
+		}
 		if see := c.s.onOrder.Load(); see != nil && order != nil {
 			go func() {
 				(*see)(c, order)
@@ -205,8 +213,17 @@ func (t *tappedStream) pump(ctx context.Context, c *chunkServer) {
 	}
 }
 
+func (t *tappedStream) step() {
+	if see := t.s.onStep.Load(); see != nil {
+		(*see)(t.server)
+	}
+}
+
 // Send implements attachStream. A stalled report goes out with a later message.
 func (t *tappedStream) Send(m *metapb.FromServer) error {
+	if _, is := t.steps.LoadAndDelete(m.GetResult().GetId()); is {
+		t.step()
+	}
 	switch stalled := t.s.stalled.written.Load(); {
 	case stalled && t.withheld == nil && m.GetResult().GetPack().GetShardSize() > 0:
 		t.withheld = m

@@ -20,6 +20,11 @@ import (
 func (s *stage) fillToReserve() { s.fillToReserveOn(s.servers) }
 
 func (s *stage) fillToReserveOn(servers []*chunkServer) {
+	s.limitToReserve(servers)
+	time.Sleep(3 * time.Second)
+}
+
+func (s *stage) limitToReserve(servers []*chunkServer) {
 	s.diskFaults.Store(true)
 	for _, c := range servers {
 		total, free, err := c.disk.Space(c.dir)
@@ -27,7 +32,6 @@ func (s *stage) fillToReserveOn(servers []*chunkServer) {
 		used := float64(total - free)
 		c.disk.Limit(int64(used * (1 + store.DefaultReserve)))
 	}
-	time.Sleep(3 * time.Second)
 }
 
 func (s *stage) server(id uint32) *chunkServer {

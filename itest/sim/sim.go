@@ -17,8 +17,9 @@
 // filewriter.go use files as the programs on several mounts do, and filemodel.go checks the
 // results. migrations.go moves a guest between front ends that share its volume. audit.go compares
 // the status that the cluster reports with what the chunk servers hold. liveness.go requires
-// progress while some faults stay for good. The alua_ files run whole target daemons against
-// multipath initiators.
+// progress while some faults stay for good. second_fault_test.go interrupts each step of each
+// recovery, and provable_test.go requires that the cluster then serves what its disks hold. The
+// alua_ files run whole target daemons against multipath initiators.
 //
 // Invariants of the simulator itself:
 //   - A killed process is cut off at once, and its disk takes no more writes. So whatever its
@@ -145,6 +146,7 @@ type Result struct {
 // Sim is a run.
 type Sim struct {
 	onOrder atomic.Pointer[func(*chunkServer, *packpb.Order)] // see orderTap
+	onStep  atomic.Pointer[func(*chunkServer)]                // likewise
 	stalled stalls
 
 	bypass atomic.Pointer[bool] // whether writes would rather bypass internal journals; nil: at random
