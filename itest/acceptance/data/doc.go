@@ -9,8 +9,9 @@
 //   - power: Flushed data survives power cuts to a guest that runs the whole cluster. At every
 //     third boot, one disk stays away. The volume must then serve without it: with a write cache
 //     after the offline timeout, and without one sooner and with every write. "acknowledge-loss
-//     --continue" is run only if stat reports an unlimited wait. Repeated reads agree, and replicas
-//     are identical.
+//     --continue" is run only if stat reports an unlimited wait. One boot earlier, a chunk server
+//     is killed as soon as all chunks can be read. Repeated reads agree, and replicas are
+//     identical.
 //   - resync: A returning server receives at most twice the data that it missed.
 //   - recovery: A rebuild reaches 60% of the throughput of cp between the same directories.
 //     Concurrent 4 KiB writes keep over half of their rate.

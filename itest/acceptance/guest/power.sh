@@ -20,9 +20,26 @@ start_without() {
     local n
     daemon mds -c local mdsd -r $data/mds --console '' || return
     for n in 1 2 3; do
-        [ $n = "$1" ] || ./pstorage -c local csd -r $data/cs$n > cs$n.log 2>&1 &
+        [ $n = "$1" ] || start_chunk_server $n
     done
     daemon target -c local targetd -r /data/targetd "${nbd[@]}"
+}
+
+start_chunk_server() {
+    ./pstorage -c local csd -r $data/cs$1 > cs$1.log 2>&1 &
+    pids[$1]=$!
+}
+
+# start_and_lose N - run all daemons, and kill one chunk server as soon as all chunks can be read
+start_and_lose() {
+    daemon mds -c local mdsd -r $data/mds --console '' || return
+    start_chunk_server 1
+    start_chunk_server 2
+    start_chunk_server 3
+    until p stat > stat.txt && grep -q '(3 avail' stat.txt && ! grep -q "': unknown\|': failure" stat.txt; do sleep 0.1; done
+    kill -9 "${pids[$1]}"
+    daemon target -c local targetd -r /data/targetd "${nbd[@]}"
+    grep '^Chunks:' stat.txt
 }
 
 await_whole() { until p stat | grep -q '^Chunks:.*(100%) healthy'; do sleep 1; done; }

@@ -26,7 +26,7 @@ const (
 	// powerServers is how many chunk servers power.sh has.
 	powerServers = 3
 	// awayInterval is the number of cuts after which one disk stays away. Every other time, the volume
-	// has had no write cache.
+	// has had no write cache. One boot earlier, a disk dies during the recovery.
 	awayInterval = 3
 	// powerRoundTimeout bounds a round, apart from the boot.
 	powerRoundTimeout = 4 * time.Minute
@@ -34,9 +34,9 @@ const (
 
 // PowerCut runs a whole cluster in a guest, and cuts the guest's power again and again while the
 // volume is written to. So all replicas lose power at once. After each cut, all flushed data must
-// be there, even if one disk stays away until the next cut. In the end the cluster runs on this
-// machine, from the guest's disk, until it is whole, and all replicas are compared. scripts is the
-// directory of the guest's scripts.
+// be there, even if one disk stays away until the next cut, or dies just after the restart.
+// In the end the cluster runs on this machine, from the guest's disk, until it is whole, and all
+// replicas are compared. scripts is the directory of the guest's scripts.
 func PowerCut(ctx context.Context, binary, scripts, dir string, rounds int, seed uint64, report func(string)) (found Compared, err error) {
 	forward, address, err := cluster.Forward(powerNBD)
 	if err != nil {
@@ -52,10 +52,10 @@ func PowerCut(ctx context.Context, binary, scripts, dir string, rounds int, seed
 	for round := range rounds {
 		r := powerRound{uri: "nbd://" + address + "/v", model: model, report: report,
 			pause:       time.Duration(1000+random.IntN(5000)) * time.Millisecond,
-			beforeAway:  (round+1)%awayInterval == awayInterval-1,
+			beforeAway:  round%awayInterval != awayInterval-1,
 			writesCache: round%(2*awayInterval) != awayInterval-2}
-		if round%awayInterval == awayInterval-1 {
-			r.away = 1 + random.IntN(powerServers)
+		if round%awayInterval != 0 {
+			r.away, r.dies = 1+random.IntN(powerServers), round%awayInterval == awayInterval-2
 		}
 		r.guest, err = cluster.BootShell(ctx, nil, scripts, filepath.Join(dir, "guest"), "power.sh", append(forward, "-d", disk, "-f", binary)...)
 		if err == nil {
@@ -77,7 +77,8 @@ type powerRound struct {
 	model  *expected.Volume
 	report func(string)
 
-	away        int  // the chunk server that is not started, or 0
+	away        int  // the chunk server without which the data is verified, or 0
+	dies        bool // it is started, and killed during the recovery
 	beforeAway  bool // one will stay away after this round's cut
 	writesCache bool
 	pause       time.Duration // of writing before the cut
@@ -110,16 +111,23 @@ func (r *powerRound) run(ctx context.Context) error {
 // recover starts the cluster, and verifies the data.
 func (r *powerRound) recover(ctx context.Context) (*nbd.Client, error) {
 	start := "start_all"
-	if r.away != 0 {
+	switch {
+	case r.dies:
+		start = fmt.Sprint("start_and_lose ", r.away)
+	case r.away != 0:
 		start = fmt.Sprint("start_without ", r.away)
 	}
-	if _, err := r.guest.Do(ctx, start); err != nil {
+	state, err := r.guest.Do(ctx, start)
+	if err != nil {
 		return nil, err
+	}
+	if r.dies {
+		r.report(fmt.Sprintf("chunk server %d was killed at %s", r.away, strings.Join(strings.Fields(state), " ")))
 	}
 	began := time.Now()
 	var client *nbd.Client
 	// An emulated guest can replay its journals for longer than a handshake may take.
-	err := eventually.Poll(ctx, time.Second, func() (err error) {
+	err = eventually.Poll(ctx, time.Second, func() (err error) {
 		client, err = nbd.Connect(r.uri)
 		return err
 	})
@@ -165,6 +173,9 @@ func (r *powerRound) prepareCut(ctx context.Context) error {
 	command := "p set-attr v write-cache=on && p set-config mds.wd.offline_tout=20s"
 	if r.model.Cuts = r.writesCache; !r.writesCache {
 		command = "p set-attr v write-cache=off && p set-config mds.wd.offline_tout=1h && sleep 3" // until that is committed
+	}
+	if r.dies {
+		command += fmt.Sprint(" && start_chunk_server ", r.away)
 	}
 	if r.beforeAway {
 		command += " && await_whole" // otherwise that disk could have the only replica
