@@ -17,6 +17,7 @@ import (
 type lunSnapshotOptions struct {
 	lunOptions
 	snapshot admin.SnapshotOptions
+	expire   bool // --yes of snapshot-schedule
 }
 
 // luns returns the LUN that the flags name, or all LUNs of the target.
@@ -101,6 +102,7 @@ command shows the current one. See "pstorage snapshot schedule" for details.`,
 		RunE: func(cmd *cobra.Command, args []string) error { return o.schedule(cmd.Context(), env, cmd, args) },
 	}
 	o.flags(env, cmd, "")
+	cmdutil.ExpiryFlag(cmd, &o.expire)
 	return cmd
 }
 
@@ -110,6 +112,14 @@ func (o *lunSnapshotOptions) schedule(ctx context.Context, env *cmdutil.Env, cmd
 		return err
 	}
 	schedule, err := cmdutil.ParseSchedule(args)
+	if err != nil {
+		return err
+	}
+	names := views.Map(luns.LUNs, func(l views.LUN) string { return l.Volume })
+	plan, err := env.Admin().PlanSnapshotSchedule(ctx, schedule, names...)
+	if err == nil {
+		err = env.ConfirmExpiry(plan, o.expire)
+	}
 	if err != nil {
 		return err
 	}

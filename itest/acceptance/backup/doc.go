@@ -21,7 +21,7 @@
 //   - backup-faults: After each scenario, all backups are restored correctly, and a new backup and
 //     check succeed. No command prints a secret.
 //   - backup-schedules: A scheduled backup completes after SIGKILL of the metadata leader, and of
-//     the host that runs it. Retention leaves one correct backup each time. stat reports expired
+//     the host that runs it. Every backup that retention keeps is correct. stat reports expired
 //     and append-only credentials, and an idle cluster sends no requests. "backup serve" delivers
 //     the backup over TLS to nbdcopy, and refuses clients without a valid certificate.
 //

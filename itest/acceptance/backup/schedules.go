@@ -15,5 +15,5 @@ func (j *runner) backupSchedules(ctx context.Context) (string, error) {
 		return "", err
 	}
 	err = site.Schedules(ctx, j.Seed, trial.PrintDetail)
-	return "the schedule kept one correct backup through every fault", errors.Join(err, site.Stop())
+	return "the schedule made correct backups through every fault", errors.Join(err, site.Stop())
 }
