@@ -60,7 +60,7 @@ func Reword(text string) string {
 	}
 	out.WriteString(text[done:])
 	text = command.ReplaceAllString(out.String(), "${1}pstorage nvme $2")
-	return strings.ReplaceAll(text, "pstorage nvme lun-", "pstorage nvme ns-")
+	return strings.ReplaceAll(text, " nvme lun-", " nvme ns-")
 }
 
 // isName reports whether the phrase between two texts is a name, or part of a name, path or flag.
