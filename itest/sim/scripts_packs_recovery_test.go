@@ -161,6 +161,7 @@ func TestARecoveryThatCannotFinishIsCanceledByAcknowledgingTheLoss(t *testing.T)
 		s.loseReplicas()
 		s.halfRecover(func(members []uint32) {
 			s.kill(s.server(members[0]), false)
+			time.Sleep(3 * time.Second) // the loss is recounted without that member
 			s.expectRecovering()
 			s.acknowledge()
 			s.need(s.server(members[0]).back())

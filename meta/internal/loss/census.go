@@ -24,6 +24,7 @@ type census struct {
 	volumes     map[uint64]*exposure
 	remains     bool // some layer has lost blocks, even if nothing reads them now
 	provisional bool // the result can change although the metadata does not
+	partial     bool // a member has not answered, and may have further lost blocks
 }
 
 // exposure is what one volume reads of them.
@@ -89,7 +90,7 @@ func (c *census) table(ctx context.Context, l *level, r *scrubpb.Range) (present
 			table = result.GetExamined().GetTable()
 		}
 		if table == nil {
-			c.provisional = true
+			c.provisional, c.partial = true, true
 			continue
 		}
 		present, lost, ok = present.intersect(table.Present), lost.union(table.Lost), true

@@ -153,6 +153,8 @@ func (t *Tracker) recount(ctx context.Context, r *scrubpb.LostChunk) outcome {
 	}
 	next := &scrubpb.LostChunk{Chunk: r.Chunk, Revision: r.Revision, Packs: r.Packs, Readers: c.readers(r.Readers)}
 	switch {
+	case c.partial && l.keepsPack && countBlocks(next) < countBlocks(r): // members are restored from it one by one
+		return outcome{}
 	case !proto.Equal(next, r):
 		return outcome{change: &scrubpb.LossChange{Update: []*scrubpb.LostChunk{next}}}
 	case c.provisional || l.keepsPack:
@@ -163,6 +165,14 @@ func (t *Tracker) recount(ctx context.Context, r *scrubpb.LostChunk) outcome {
 		return outcome{}
 	}
 	return outcome{change: &scrubpb.LossChange{Remove: []*scrubpb.LostChunk{r}}}
+}
+
+// countBlocks sums the lost blocks over the volumes that read them.
+func countBlocks(r *scrubpb.LostChunk) (n uint64) {
+	for _, reader := range r.Readers {
+		n += reader.Blocks
+	}
+	return n
 }
 
 // lineageOf returns nil if the file was deleted or this leader is ending.
