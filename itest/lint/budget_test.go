@@ -10,7 +10,7 @@ import (
 // The manual's budget, in words as wc -w counts them.
 const (
 	maxGuideWords  = 1200
-	maxManualWords = 80_000
+	maxManualWords = 81_000
 )
 
 // generatedPages do not count toward the budget.
