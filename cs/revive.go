@@ -42,7 +42,10 @@ func (a *attachment) revive(m *scrubpb.Revive, moved *atomic.Uint64) (out *scrub
 	case scrubpb.Revive_SALVAGE:
 		out.Kept, out.Masked, err = o.Salvage()
 		a.s.merger.wanted()
+	case scrubpb.Revive_INSPECT:
+		out.Kept = o.Inspect()
 	case scrubpb.Revive_CONTINUE:
+		out.Kept = o.Inspect()
 		err = o.Continue()
 	case scrubpb.Revive_RESTORE:
 		err = o.Restore(storeapi.Access{Version: m.Version, Peer: true, Own: true, Clone: m.Clone}, func(bytes int) error {

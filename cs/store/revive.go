@@ -89,6 +89,23 @@ func (o Revival) complete(r *replica) uint32 {
 	return 0
 }
 
+// Inspect returns the highest layer that a salvage could keep, or 0. It changes nothing.
+func (o Reviver) Inspect() uint32 {
+	r := o.s.lockOne(o.ID, false)
+	if r == nil {
+		return 0
+	}
+	defer r.ctl.Unlock()
+	if o.isUnusable(r) || r.failed.Load() {
+		return 0
+	}
+	return o.complete(r)
+}
+
+func (o Revival) isUnusable(r *replica) bool {
+	return r.state == 0 || r.state == removing || r.pack.exists() || r.blocks != o.Blocks
+}
+
 // lock fences the file, and returns the stale replica with ctl held and all its writes synced.
 func (o Revival) lock(s *Store) (*replica, error) {
 	p := Preparation{ID: o.ID, Blocks: o.Blocks, Layers: o.Layers, Epoch: o.Epoch, Version: o.Departed, State: InSync}
@@ -112,7 +129,7 @@ func (o Revival) lock(s *Store) (*replica, error) {
 	}
 	var err error
 	switch {
-	case r.state == 0 || r.state == removing || r.pack.exists() || r.blocks != o.Blocks:
+	case o.isUnusable(r):
 		err = ErrUnusable
 	case r.state != Stale:
 		err = errChanged

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"slices"
+	"strings"
 	"testing"
 	"time"
 
@@ -135,6 +136,23 @@ func TestAChunkContinuesFromAnOutdatedReplicaWhileItsMembersAreDown(t *testing.T
 			}
 		})
 		s.expect("", s.older)
+	}))
+}
+
+func TestTheStatusPromisesOnlySnapshotsThatASalvageWouldKeep(t *testing.T) {
+	playWithoutFindings(t, 1, withFilled(func(f filledStage) {
+		s := f.leaveOutdated()
+		promises := func(f *metapb.FileInfo) bool { return strings.Contains(f.String(), "all data of snapshot before") }
+		s.awaitInfo("the complete snapshot is named", promises)
+		s.need(s.former.store.Quarantine(chunkID(fsm.ChunkKey{File: s.v.file})))
+		s.restart(false, s.former)
+		time.Sleep(inactive)
+		if list := s.list(); len(list) != 1 || len(list[0].Complete) > 0 || promises(s.info()) {
+			s.wrong("a damaged replica is described as %v, and the volume as %v", list, s.info())
+		}
+		for _, id := range s.members {
+			s.need(s.server(id).back())
+		}
 	}))
 }
 

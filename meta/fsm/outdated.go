@@ -53,7 +53,7 @@ func (t Outdated) revive(k ChunkKey, old *Chunk, ch *fsmpb.Change, p Policy) (Ch
 		t.put(&scrubpb.Aside{Chunk: &scrubpb.Chunk{File: k.File, Index: k.Index}, Server: d.Server, Departed: d.Version, Kept: ch.KeptLayer})
 	}
 	if ch.Outdated {
-		t.markReaders(k.File, t.Complete(t.tx.node(k.File), d))
+		t.markReaders(k.File, min(ch.KeptLayer, t.Complete(t.tx.node(k.File), d)))
 	}
 	return next, nil
 }

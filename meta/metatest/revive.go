@@ -8,7 +8,7 @@ import (
 
 // revive believes the leader's word on which layers are complete.
 func (s *Server) revive(m *scrubpb.Revive) *scrubpb.Revived {
-	out := &scrubpb.Revived{}
+	out := &scrubpb.Revived{Kept: m.Complete}
 	if m.Step != scrubpb.Revive_SALVAGE && m.Step != scrubpb.Revive_CONTINUE {
 		return out
 	}
@@ -16,7 +16,7 @@ func (s *Server) revive(m *scrubpb.Revive) *scrubpb.Revived {
 		if r.State = sessions.StateInSync; m.Step == scrubpb.Revive_CONTINUE {
 			r.Cause = sessions.CauseOutdated
 		} else if m.Complete < m.Layers[len(m.Layers)-1] {
-			r.Lost, out.Masked, out.Kept = true, true, m.Complete
+			r.Lost, out.Masked = true, true
 		}
 	}) != ""
 	return out

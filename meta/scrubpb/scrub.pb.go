@@ -131,6 +131,7 @@ const (
 	Revive_CONTINUE Revive_Step = 1 // make it in sync as it is, but unverified and outdated
 	Revive_RESTORE  Revive_Step = 2 // replace the lost blocks of a salvaged replica by the outdated ones, and then discard those
 	Revive_DISCARD  Revive_Step = 3 // delete the layers that a salvage has set aside
+	Revive_INSPECT  Revive_Step = 4 // change nothing, and report which layers are still complete
 )
 
 // Enum value maps for Revive_Step.
@@ -140,12 +141,14 @@ var (
 		1: "CONTINUE",
 		2: "RESTORE",
 		3: "DISCARD",
+		4: "INSPECT",
 	}
 	Revive_Step_value = map[string]int32{
 		"SALVAGE":  0,
 		"CONTINUE": 1,
 		"RESTORE":  2,
 		"DISCARD":  3,
+		"INSPECT":  4,
 	}
 )
 
@@ -1407,7 +1410,7 @@ type Revived struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Unusable      bool                   `protobuf:"varint,1,opt,name=unusable,proto3" json:"unusable,omitempty"` // the server has no such replica, or it is packed
 	Masked        bool                   `protobuf:"varint,2,opt,name=masked,proto3" json:"masked,omitempty"`     // some layer has lost blocks now
-	Kept          uint32                 `protobuf:"varint,3,opt,name=kept,proto3" json:"kept,omitempty"`         // as in Aside
+	Kept          uint32                 `protobuf:"varint,3,opt,name=kept,proto3" json:"kept,omitempty"`         // the highest complete layer
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2752,7 +2755,7 @@ const file_meta_scrubpb_scrub_proto_rawDesc = "" +
 	"\x06server\x18\x02 \x01(\rR\x06server\x12\x1a\n" +
 	"\bdeparted\x18\x03 \x01(\x04R\bdeparted\x12\x12\n" +
 	"\x04kept\x18\x04 \x01(\rR\x04kept\x12\x1c\n" +
-	"\trestoring\x18\x05 \x01(\bR\trestoring\"\xd7\x02\n" +
+	"\trestoring\x18\x05 \x01(\bR\trestoring\"\xe4\x02\n" +
 	"\x06Revive\x122\n" +
 	"\x04step\x18\x01 \x01(\x0e2\x1e.pstorage.scrub.v1.Revive.StepR\x04step\x12.\n" +
 	"\x05chunk\x18\x02 \x01(\v2\x18.pstorage.scrub.v1.ChunkR\x05chunk\x12\x1a\n" +
@@ -2762,12 +2765,13 @@ const file_meta_scrubpb_scrub_proto_rawDesc = "" +
 	"\x06blocks\x18\x06 \x01(\rR\x06blocks\x12\x14\n" +
 	"\x05epoch\x18\a \x01(\x04R\x05epoch\x12\x18\n" +
 	"\aversion\x18\b \x01(\x04R\aversion\x12\x14\n" +
-	"\x05clone\x18\t \x01(\bR\x05clone\";\n" +
+	"\x05clone\x18\t \x01(\bR\x05clone\"H\n" +
 	"\x04Step\x12\v\n" +
 	"\aSALVAGE\x10\x00\x12\f\n" +
 	"\bCONTINUE\x10\x01\x12\v\n" +
 	"\aRESTORE\x10\x02\x12\v\n" +
-	"\aDISCARD\x10\x03\"Q\n" +
+	"\aDISCARD\x10\x03\x12\v\n" +
+	"\aINSPECT\x10\x04\"Q\n" +
 	"\aRevived\x12\x1a\n" +
 	"\bunusable\x18\x01 \x01(\bR\bunusable\x12\x16\n" +
 	"\x06masked\x18\x02 \x01(\bR\x06masked\x12\x12\n" +

@@ -19,6 +19,8 @@ type outdatedVolume struct {
 	complete map[uint64]uint32       // by file: the highest layer that all of its chunks have completely
 	offline  map[fsm.ChunkKey]uint64 // the versions of the chunks that can continue from a replica
 	salvaged []*scrubpb.Chunk        // that can be restored
+
+	uninspected bool // some server that is up has not yet said what its replica holds
 }
 
 // outdatedSearch finds those volumes.
@@ -26,10 +28,14 @@ type outdatedSearch struct {
 	*Engine
 	view    *fsm.View
 	volumes map[uint64]*outdatedVolume
+
+	inspected   map[fsm.ChunkKey]bool
+	uninspected map[fsm.ChunkKey]uint64 // with their versions
 }
 
 func (e *Engine) newOutdatedSearch(v *fsm.View) *outdatedSearch {
-	return &outdatedSearch{e, v, map[uint64]*outdatedVolume{}}
+	return &outdatedSearch{Engine: e, view: v, volumes: map[uint64]*outdatedVolume{},
+		inspected: map[fsm.ChunkKey]bool{}, uninspected: map[fsm.ChunkKey]uint64{}}
 }
 
 // findOffline visits only the chunks that have no more members than there are servers down.
@@ -58,7 +64,13 @@ func (s *outdatedSearch) addOffline(k fsm.ChunkKey, c *fsm.Chunk) {
 	if !found {
 		return
 	}
-	o := s.note(k.File, from.Server, table.Complete(s.view.Node(k.File), from))
+	confirmed, inspected := s.confirmedLayer(k, from)
+	o := s.note(k.File, from.Server, min(confirmed, table.Complete(s.view.Node(k.File), from)))
+	if inspected {
+		s.inspected[k] = true
+	} else if s.isUp(from.Server) {
+		s.uninspected[k], o.uninspected = c.Version, true
+	}
 	o.Members = union(o.Members, slices.DeleteFunc(slices.Clone(c.Insync), func(id uint32) bool { return s.view.Server(id).GetDropped() })...)
 	switch {
 	case !s.isUp(from.Server):
@@ -137,7 +149,8 @@ func (e *Engine) findOutdated(v *fsm.View, path string) ([]*outdatedVolume, erro
 }
 
 // ListOutdated lists the volumes at or below a path that could continue from outdated replicas.
-func (e *Engine) ListOutdated(path string) (*scrubpb.OutdatedVolumes, error) {
+func (e *Engine) ListOutdated(ctx context.Context, path string) (*scrubpb.OutdatedVolumes, error) {
+	e.inspectOutdated(ctx)
 	out := &scrubpb.OutdatedVolumes{}
 	return out, e.leader.View(func(v *fsm.View) error {
 		all, err := e.findOutdated(v, path)
@@ -155,6 +168,7 @@ func (e *Engine) RecoverOutdated(ctx context.Context, path string, force bool) e
 	if e.leader.Verifying() {
 		return fmt.Errorf("the recovered metadata is still being verified: %w", fsm.ErrConflict)
 	}
+	e.inspectOutdated(ctx)
 	offline, salvaged := map[fsm.ChunkKey]uint64{}, []*scrubpb.Chunk{}
 	err := e.leader.View(func(v *fsm.View) error {
 		all, err := e.findOutdated(v, path)

@@ -40,6 +40,7 @@ func (e *Engine) Conditions(v *fsm.View, add func(health.Condition)) {
 	if began := time.Now(); !began.Before(report.until) || !slices.Equal(up, report.up) {
 		s := e.newOutdatedSearch(v)
 		s.findOffline()
+		s.updateInspections()
 		report = outdatedReport{up: up}
 		for _, o := range s.result()[:min(len(s.volumes), maxOutdatedReported)] {
 			report.conditions = append(report.conditions, e.describeOutdated(o))
@@ -60,10 +61,12 @@ func (e *Engine) describeOutdated(o *outdatedVolume) health.Condition {
 	c := health.Condition{Code: catalog.ChunksOutdated, Kind: health.Volume, Object: strings.TrimPrefix(o.Path, "/"),
 		What: "{has|have} offline chunks with outdated replicas on " + nameServers(o.Servers)}
 	switch n := len(o.Complete); {
+	case o.uninspected:
+		c.What += ". These replicas are being checked for complete snapshots"
 	case o.Current:
 		c.What += ". These replicas have missed no write"
 	case n > 0:
-		c.What += ". These replicas had all data of " + english.Names("snapshot", o.Complete, n) + " when they were dropped"
+		c.What += ". These replicas have all data of " + english.Names("snapshot", o.Complete, n)
 	}
 	for _, id := range o.Members {
 		if since := e.sessions.DownSince(id); c.Since.IsZero() || since.Before(c.Since) {

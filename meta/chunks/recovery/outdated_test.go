@@ -91,7 +91,7 @@ func TestOnlyLayersThatAFormerMemberHadCompletelyAreSalvaged(t *testing.T) {
 				c.Within(15*time.Second, "salvaged", func() bool { return c.whole(2) })
 				salvages := func(m *metapb.Command) bool {
 					r := m.GetRevive()
-					return r != nil && r.Chunk.Index == 0 && r.Complete == test.complete
+					return r != nil && r.Step == scrubpb.Revive_SALVAGE && r.Chunk.Index == 0 && r.Complete == test.complete
 				}
 				if c.s[2].Commands(salvages) != 1 {
 					t.Errorf("the replica was not salvaged up to layer %d", test.complete)

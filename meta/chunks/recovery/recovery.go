@@ -220,6 +220,7 @@ func New(l Leader, s *sessions.Registry, log *slog.Logger) *Engine {
 		setbacks: setbacks{files: map[uint64]*failingChunk{}}}
 	e.survivors, e.surplus = survivors{newChecks(maxSurvivorChecks, log, e.Kick), s}, newChecks(2*maxMoves, log, e.Kick)
 	e.revivals.turn = make(chan struct{}, 1)
+	e.revivals.inspections = map[fsm.ChunkKey]inspection{}
 	e.repairs, e.kept = newChecks(maxRepairs, log, e.Kick), map[uint32][]fsm.ChunkKey{}
 	return e
 }

@@ -24,6 +24,7 @@ const maxRestores = 4
 // tendAsides begins restorations, and discards the layers that no chunk needs.
 func (e *Engine) tendAsides(ctx context.Context) error {
 	r := &e.revivals
+	e.beginInspections(ctx)
 	if !r.chosen.Swap(false) && time.Now().Before(r.nextLook) {
 		return nil
 	}

@@ -35,8 +35,12 @@ type revivals struct {
 	chosen    atomic.Bool // some chunk may be waiting for its restoration
 	nextLook  time.Time   // only Run uses it
 
-	mu     sync.Mutex
-	report outdatedReport
+	mayInspect atomic.Bool // a report has met a replica that was not inspected
+	inspecting atomic.Bool
+
+	mu          sync.Mutex
+	report      outdatedReport
+	inspections map[fsm.ChunkKey]inspection
 }
 
 // revival is the work on one chunk.
@@ -156,7 +160,7 @@ func (r *revival) change() *fsmpb.Change {
 	case r.result.GetUnusable():
 		return &fsmpb.Change{Version: r.version, Drop: []uint32{r.session.ID}, Corrupt: true}
 	case r.order.Step == scrubpb.Revive_CONTINUE:
-		ch.Lost, ch.Outdated = true, true
+		ch.Lost, ch.Outdated, ch.KeptLayer = true, true, r.result.Kept
 	case r.result.GetMasked():
 		ch.LostBlocks, ch.KeptLayer = r.within, r.result.Kept
 	}

@@ -12,7 +12,7 @@ import (
 
 // Outdated is the part of recovery that continues from outdated replicas.
 type Outdated interface {
-	ListOutdated(path string) (*scrubpb.OutdatedVolumes, error)
+	ListOutdated(ctx context.Context, path string) (*scrubpb.OutdatedVolumes, error)
 	RecoverOutdated(ctx context.Context, path string, force bool) error
 }
 
@@ -21,7 +21,7 @@ func (s Service) ListOutdated(ctx context.Context, in *scrubpb.Selection) (*scru
 	if err := s.view(ctx, func(*fsm.View) error { return nil }); err != nil {
 		return nil, err
 	}
-	out, err := s.Outdated.ListOutdated(in.Path)
+	out, err := s.Outdated.ListOutdated(ctx, in.Path)
 	return out, s.Status(err)
 }
 

@@ -4684,7 +4684,7 @@ type Change struct {
 	FoundVersion  uint64                 `protobuf:"varint,11,opt,name=found_version,json=foundVersion,proto3" json:"found_version,omitempty"` // ... at this version, higher than the one above (0: they did not have the chunk)
 	Outdated      bool                   `protobuf:"varint,800,opt,name=outdated,proto3" json:"outdated,omitempty"`                            // with lost: flushed writes may be lost too. The proposer checks the level
 	Revived       uint32                 `protobuf:"varint,980,opt,name=revived,proto3" json:"revived,omitempty"`                              // this former member becomes the only one: with outdated as it is, and otherwise salvaged
-	KeptLayer     uint32                 `protobuf:"varint,981,opt,name=kept_layer,json=keptLayer,proto3" json:"kept_layer,omitempty"`         // with revived and lost_blocks: it has set the layers above this one aside
+	KeptLayer     uint32                 `protobuf:"varint,981,opt,name=kept_layer,json=keptLayer,proto3" json:"kept_layer,omitempty"`         // with revived: its highest complete layer; with lost_blocks, it has set the others aside
 	Renew         bool                   `protobuf:"varint,900,opt,name=renew,proto3" json:"renew,omitempty"`                                  // the version rises even if the members stay (R6renew)
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
