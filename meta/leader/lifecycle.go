@@ -100,6 +100,7 @@ func (l *Leader) removals(ids []uint32, again bool) (*metapb.RemoveServersReply,
 	out := &metapb.RemoveServersReply{}
 	set := l.Settings()
 	err := l.View(func(v *fsm.View) error {
+		outdated := l.recovery.LastOutdated(v)
 		for _, id := range ids {
 			switch s := v.Server(id); {
 			case s == nil:
@@ -114,7 +115,7 @@ func (l *Leader) removals(ids []uint32, again bool) (*metapb.RemoveServersReply,
 				return fmt.Errorf("the state of chunk server %d is not known yet: %w", id, ErrNotYet)
 			}
 			r := &metapb.Removal{Id: id, State: l.sessions.StateOf(id, set.OfflineAfter)}
-			l.countRemoval(v, r, ids)
+			l.countRemoval(v, r, ids, outdated[id])
 			countShardRemoval(v, l.sessions, r, ids)
 			out.Servers = append(out.Servers, r)
 		}
@@ -124,7 +125,9 @@ func (l *Leader) removals(ids []uint32, again bool) (*metapb.RemoveServersReply,
 }
 
 // countRemoval counts how the chunks of a server would fare if all servers in ids were dropped now.
-func (l *Leader) countRemoval(v *fsm.View, r *metapb.Removal, ids []uint32) {
+// outdated has the chunks whose best remaining data is an outdated replica on that server.
+func (l *Leader) countRemoval(v *fsm.View, r *metapb.Removal, ids []uint32, outdated map[fsm.ChunkKey]bool) {
+	r.Lost = uint64(len(outdated))
 	var c fsm.Chunk
 	files := map[uint64]*fsm.File{}
 	v.Replicas(r.Id, func(b *fsm.Block) bool {
@@ -136,10 +139,13 @@ func (l *Leader) countRemoval(v *fsm.View, r *metapb.Removal, ids []uint32) {
 		return b.Each(func(index uint32) bool {
 			r.Replicas++
 			k := fsm.ChunkKey{File: b.File, Index: index}
-			if f == nil || !v.Chunk(k, &c) {
+			if f == nil || outdated[k] || !v.Chunk(k, &c) {
 				return true
 			}
-			left := slices.DeleteFunc(slices.Clone(c.Insync), func(s uint32) bool { return slices.Contains(ids, s) || l.sessions.KnownBad(s, k) })
+			// A dropped server stays a member until another one can serve the chunk.
+			left := slices.DeleteFunc(slices.Clone(c.Insync), func(s uint32) bool {
+				return slices.Contains(ids, s) || v.Server(s).GetDropped() || l.sessions.KnownBad(s, k)
+			})
 			switch {
 			case len(left) == 0:
 				r.Lost++

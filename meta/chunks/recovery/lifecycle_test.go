@@ -54,6 +54,45 @@ func TestServersThatAreDroppedAlreadyKeepNoOthersFromBeingDropped(t *testing.T) 
 	})
 }
 
+// lostWith returns how many chunks the removal of a server would lose.
+func (c *scene) lostWith(t *testing.T, which int) uint64 {
+	t.Helper()
+	return c.mustRemove(t, metapb.RemoveServersRequest_CHECK, which).Servers[0].Lost
+}
+
+func TestDroppedServersDoNotHideThatAReplicaIsTheLast(t *testing.T) {
+	play(t, func(t *testing.T, c *scene) {
+		for _, s := range c.s {
+			s.Stop()
+		}
+		time.Sleep(10 * time.Second)
+		c.mustRemove(t, metapb.RemoveServersRequest_FORCE, 0, 1)
+		if lost := c.lostWith(t, 2); lost != chunks {
+			t.Errorf("the last server would lose %d chunks, want %d", lost, chunks)
+		}
+		c.mustRemove(t, metapb.RemoveServersRequest_FORCE, 2)
+		if status := c.status(t).String(); strings.Contains(status, "--lose-data") {
+			t.Errorf("without any server, the status advises to drop one: %s", status)
+		}
+	})
+}
+
+func TestDroppingTheLastOutdatedReplicasCountsAsALoss(t *testing.T) {
+	play(t, func(t *testing.T, c *scene) {
+		c.leave(t, 2)
+		if lost := c.lostWith(t, 2); lost != 0 {
+			t.Errorf("beside two members, a former one would lose %d chunks", lost)
+		}
+		c.s[0].Stop()
+		c.s[1].Stop()
+		time.Sleep(10 * time.Second)
+		c.mustRemove(t, metapb.RemoveServersRequest_FORCE, 0, 1)
+		if lost := c.lostWith(t, 2); lost != chunks {
+			t.Errorf("the former member would lose %d chunks, want %d", lost, chunks)
+		}
+	})
+}
+
 func (c *scene) mustRemove(t *testing.T, action metapb.RemoveServersRequest_Action, which ...int) *metapb.RemoveServersReply {
 	t.Helper()
 	r, err := c.remove(action, which...)

@@ -29,12 +29,13 @@ type outdatedSearch struct {
 	view    *fsm.View
 	volumes map[uint64]*outdatedVolume
 
+	byServer    map[uint32]map[fsm.ChunkKey]bool
 	inspected   map[fsm.ChunkKey]bool
 	uninspected map[fsm.ChunkKey]uint64 // with their versions
 }
 
 func (e *Engine) newOutdatedSearch(v *fsm.View) *outdatedSearch {
-	return &outdatedSearch{Engine: e, view: v, volumes: map[uint64]*outdatedVolume{},
+	return &outdatedSearch{Engine: e, view: v, volumes: map[uint64]*outdatedVolume{}, byServer: map[uint32]map[fsm.ChunkKey]bool{},
 		inspected: map[fsm.ChunkKey]bool{}, uninspected: map[fsm.ChunkKey]uint64{}}
 }
 
@@ -65,7 +66,7 @@ func (s *outdatedSearch) addOffline(k fsm.ChunkKey, c *fsm.Chunk) {
 		return
 	}
 	confirmed, inspected := s.confirmedLayer(k, from)
-	o := s.note(k.File, from.Server, min(confirmed, table.Complete(s.view.Node(k.File), from)))
+	o := s.note(k, from.Server, min(confirmed, table.Complete(s.view.Node(k.File), from)))
 	if inspected {
 		s.inspected[k] = true
 	} else if s.isUp(from.Server) {
@@ -88,7 +89,7 @@ func (s *outdatedSearch) findSalvaged() {
 		if s.view.LostChunks().Get(fsm.KeyOf(a.Chunk)) == nil || s.view.Server(a.Server).GetDropped() {
 			continue
 		}
-		o := s.note(a.Chunk.File, a.Server, a.Kept)
+		o := s.note(fsm.KeyOf(a.Chunk), a.Server, a.Kept)
 		if !s.isUp(a.Server) {
 			o.Obstacle = fmt.Sprintf("chunk server %d, which has the outdated data, is down", a.Server)
 		}
@@ -104,7 +105,12 @@ func (s *outdatedSearch) findSalvaged() {
 	}
 }
 
-func (s *outdatedSearch) note(file uint64, server, complete uint32) *outdatedVolume {
+func (s *outdatedSearch) note(k fsm.ChunkKey, server, complete uint32) *outdatedVolume {
+	if s.byServer[server] == nil {
+		s.byServer[server] = map[fsm.ChunkKey]bool{}
+	}
+	s.byServer[server][k] = true
+	file := k.File
 	id := s.view.VolumeOf(file)
 	o := s.volumes[id]
 	if o == nil {
@@ -208,24 +214,29 @@ func (e *Engine) checkUnused(v *fsm.View, o *outdatedVolume) error {
 	return nil
 }
 
+// LastOutdated returns, by server, the chunks whose best remaining data is an outdated replica on
+// it. Layers that were set aside count until the loss is acknowledged.
+func (e *Engine) LastOutdated(v *fsm.View) map[uint32]map[fsm.ChunkKey]bool {
+	s := e.newOutdatedSearch(v)
+	s.findOffline()
+	unacknowledged := func(r *scrubpb.LostChunk_Reader) bool { return !r.Acknowledged }
+	for a := range fsm.OutdatedOf(v).Asides {
+		k := fsm.KeyOf(a.Chunk)
+		lost := v.LostChunks().Get(k)
+		if lost != nil && (a.Restoring || slices.ContainsFunc(lost.Readers, unacknowledged)) {
+			s.note(k, a.Server, a.Kept)
+		}
+	}
+	return s.byServer
+}
+
 // CheckRelease refuses to release a server whose outdated replicas are the best that a volume has
 // left. A release moves only members, so the server would leave with them.
 func (e *Engine) CheckRelease(server uint32) error {
 	return e.leader.View(func(v *fsm.View) error {
-		s := e.newOutdatedSearch(v)
-		s.findOffline()
-		unacknowledged := func(r *scrubpb.LostChunk_Reader) bool { return !r.Acknowledged }
-		for a := range fsm.OutdatedOf(v).Asides {
-			lost := v.LostChunks().Get(fsm.KeyOf(a.Chunk))
-			if lost != nil && (a.Restoring || slices.ContainsFunc(lost.Readers, unacknowledged)) {
-				s.note(a.Chunk.File, a.Server, a.Kept)
-			}
-		}
-		for _, o := range s.volumes {
-			if slices.Contains(o.Servers, server) {
-				return fmt.Errorf("chunk server %d is %w, because its outdated replicas are the last ones of %s; recover the volume or acknowledge "+
-					"its loss first, or stop the server and drop it with rm-cs -f", server, fsm.ErrInUse, o.Path)
-			}
+		for k := range e.LastOutdated(v)[server] {
+			return fmt.Errorf("chunk server %d is %w, because its outdated replicas are the last ones of %s; recover the volume or acknowledge "+
+				"its loss first, or stop the server and drop it with rm-cs -f", server, fsm.ErrInUse, v.Path(v.VolumeOf(k.File)))
 		}
 		return nil
 	})
