@@ -112,7 +112,7 @@ func (sv *surveyor) users(j *volumeJudge, id uint64, n *fsmpb.Node, offline bool
 	if since, awaited, waits := sv.waiting.stalled(id); waits {
 		c := health.Condition{Code: catalog.RequestsWait, Severity: health.Blocked, Since: since,
 			What: "{has|have} stalled requests", Advice: "check the log of the front end on " + n.Holder.GetHost()}
-		if len(awaited) > 0 {
+		if awaited = j.withoutDropped(awaited); len(awaited) > 0 {
 			c.What, c.Cause = c.What+" that are waiting for "+serverNames(awaited), Awaiting(awaited[0])
 		}
 		j.report(c)
@@ -157,7 +157,7 @@ var seeRecovery = "see " + catalog.ChunksOffline.Row().RunbookPath()
 
 // replicas reports the state of the volume's worst chunks, if any lack replicas.
 func (j *volumeJudge) replicas(n fsm.Counts, a Degradation) bool {
-	down := slices.DeleteFunc(slices.Clone(a.awaited), func(id uint32) bool { return j.v.Server(id) == nil || j.v.Server(id).Dropped })
+	down := j.withoutDropped(a.awaited)
 	var c health.Condition
 	switch {
 	case a.lost > 0:
@@ -177,6 +177,13 @@ func (j *volumeJudge) replicas(n fsm.Counts, a Degradation) bool {
 	j.report(c)
 	j.reportClones(c)
 	return true
+}
+
+func (j *volumeJudge) withoutDropped(servers []uint32) []uint32 {
+	return slices.DeleteFunc(slices.Clone(servers), func(id uint32) bool {
+		s := j.v.Server(id)
+		return s == nil || s.Dropped
+	})
 }
 
 // stopped returns the unusable servers without those that are running but excluded.
@@ -204,6 +211,9 @@ func (j *volumeJudge) reportClones(c health.Condition) {
 func (j *volumeJudge) offlineChunks(a Degradation, down []uint32) health.Condition {
 	c := health.Condition{Code: catalog.ChunksOffline, Severity: health.Failure, What: "{has|have} chunks that cannot be written or fully read. "}
 	switch {
+	case len(down) == 0 && len(a.awaited) > 0:
+		c.What += "All chunk servers with a valid replica were dropped"
+		c.Advice = "wait until the chunks are recreated, or add a chunk server if none has space. Then " + seeRecovery
 	case len(down) == 0:
 		c.What += "No running chunk server has a valid replica"
 		c.Advice = `check the disks. If one has failed permanently, "pstorage disk remove ID --lose-data" on its host gives up its chunks, but first ` + seeRecovery
