@@ -15,7 +15,7 @@ var (
 		Meaning: "A metadata server is down. The cluster stops if it loses quorum. For a standby, which has no vote, this is only a warning.",
 		Remedy: `start the metadata server{|s}. If a host is permanently lost, run "pstorage host remove HOST". If only a server's directory is lost, ` +
 			`run "pstorage rm-mds ID", and then "pstorage join" on its host`,
-		Event: Event{Escalates: time.Minute, Overdue: forgotten, Settles: restart, Ended: "{is|are} up again"},
+		Event: Event{Escalates: time.Minute, Overdue: forgotten, Settles: restart, Ended: "{is|are} up again, or {was|were} removed"},
 	})
 	MetadataServerLagging = define(Row{
 		Code: "metadata-server-lagging", System: Journal, Severities: []Severity{Degraded, Warning}, Runbook: "troubleshooting/metadata.md",

@@ -16,7 +16,7 @@ var (
 		Code: "host-down", System: Metadata, Severities: []Severity{Degraded}, Runbook: "troubleshooting/server-down.md",
 		Meaning: "All daemons on a host with several servers are down.",
 		Remedy:  `check the host's power and network. If the host is permanently lost, run "pstorage host remove HOST"`,
-		Event:   Event{Heals: true, Settles: 2 * time.Second, Ended: "{is|are} up again"},
+		Event:   Event{Heals: true, Settles: 2 * time.Second, Ended: "{is|are} up again, or {was|were} removed"},
 	})
 	ClusterShutdown = define(Row{
 		Code: "cluster-shutdown", System: Metadata, Severities: []Severity{Warning}, Runbook: "how-to/servers.md",

@@ -50,7 +50,7 @@ var (
 		Code: "ha-node-silent", System: Serving, Severities: []Severity{Degraded}, Runbook: "troubleshooting/server-down.md",
 		Meaning: "A host does not send the heartbeats of high availability. Its resources fail over where possible.",
 		Remedy:  `start pstorage-targetd on the host. If the host is permanently lost, run "pstorage host remove HOST"`,
-		Event:   Event{Escalates: outage, Settles: 3 * time.Second, Ended: "{is|are} up again"},
+		Event:   Event{Escalates: outage, Settles: 3 * time.Second, Ended: "{is|are} up again, or {was|were} removed"},
 	})
 	HANodeIsolated = define(Row{
 		Code: "ha-node-isolated", System: Serving, Severities: []Severity{Degraded, Warning}, Runbook: "troubleshooting/partition.md",

@@ -6,6 +6,7 @@ import (
 	"encoding/hex"
 	"fmt"
 	"slices"
+	"strconv"
 	"time"
 
 	"pstorage/internal/catalog"
@@ -223,7 +224,10 @@ func (r *record) stand(f *fact, event uint64) {
 
 // end adds the conditions that hold no more. Those of one name are one event.
 func (r *record) end(holding health.List, facts map[key]*fact, stands map[key]*fsmpb.StandingCondition) {
-	type name struct{ code, of string }
+	type name struct {
+		code, of string
+		removed  bool
+	}
 	groups := map[name][]*fsmpb.StandingCondition{}
 	holds := map[string]bool{}
 	for _, c := range holding {
@@ -237,7 +241,8 @@ func (r *record) end(holding health.List, facts map[key]*fact, stands map[key]*f
 		case next != "" && facts[key{next, k.of, k.object}] != nil, k.object != "" && facts[key{k.code, k.of, ""}] != nil:
 			r.entry.Ended = append(r.entry.Ended, s) // something else stands in its place
 		default:
-			groups[name{k.code, k.of}] = append(groups[name{k.code, k.of}], s)
+			n := name{k.code, k.of, r.wasRemoved(k)}
+			groups[n] = append(groups[n], s)
 		}
 	}
 	for n, group := range groups {
@@ -251,7 +256,7 @@ func (r *record) end(holding health.List, facts map[key]*fact, stands map[key]*f
 		}
 		slices.Sort(objects)
 		e := &fsmpb.Event{Time: r.now.UnixMilli(), Code: n.code, System: kind.System, Kind: n.of, Objects: fitting(objects), Ended: true}
-		e.Message = eventText(n.of, objects, "", r.ended(kind)) + " (after " + english.Duration(r.now.Sub(time.UnixMilli(began))) + ")"
+		e.Message = eventText(n.of, objects, "", r.ended(kind, n.removed)) + " (after " + english.Duration(r.now.Sub(time.UnixMilli(began))) + ")"
 		if r.waits(e) {
 			continue
 		}
@@ -260,9 +265,18 @@ func (r *record) end(holding health.List, facts map[key]*fact, stands map[key]*f
 	}
 }
 
+// wasRemoved reports whether a condition has ended because its chunk server was dropped.
+func (r *record) wasRemoved(k key) bool {
+	id, err := strconv.ParseUint(k.object, 10, 32)
+	return err == nil && k.of == health.ChunkServer && r.view.Server(uint32(id)).GetDropped()
+}
+
 // ended returns what is said when a condition has ended.
-func (r *record) ended(k Kind) string {
-	if k.Code == catalog.ClusterHealth.String() {
+func (r *record) ended(k Kind, removed bool) string {
+	switch {
+	case removed:
+		return "{was|were} removed from the cluster"
+	case k.Code == catalog.ClusterHealth.String():
 		return fmt.Sprintf("%s; active chunk servers: %d", k.Ended, r.servers.Active)
 	}
 	return k.Ended

@@ -139,6 +139,24 @@ func TestAConditionIsAnEventWhenItBeginsAndWhenItEnds(t *testing.T) {
 	})
 }
 
+func TestADroppedServerIsNotCalledUpAgain(t *testing.T) {
+	run(t, fsm.Level, func(c *cluster) {
+		change := func(command *fsmpb.Command) {
+			if _, err := c.Propose(t.Context(), command); err != nil {
+				t.Fatal(err)
+			}
+		}
+		change(&fsmpb.Command{Command: &fsmpb.Command_CreateServer{CreateServer: &fsmpb.CreateServer{Host: "h"}}})
+		c.begins("chunk-server-down", health.Degraded, "1025")
+		c.holding[0].Kind = health.ChunkServer
+		c.pass(time.Minute)
+		change(&fsmpb.Command{Command: &fsmpb.Command_DropServer{DropServer: &fsmpb.DropServer{Id: 1025, Force: true}}})
+		c.holding = nil
+		c.pass(time.Second)
+		c.says("chunk-server-down", "Chunk server 1025: bad", "Chunk server 1025 was removed from the cluster (after 61 s)")
+	})
+}
+
 func TestTheClusterIsNotCalledHealthyWhileANewFailureSettles(t *testing.T) {
 	run(t, fsm.Level, func(c *cluster) {
 		c.begins(code, health.Degraded, "1")

@@ -37,6 +37,7 @@ const tooMany = "too many to list"
 
 // record is one entry for the log, as it is made.
 type record struct {
+	view     *fsm.View // valid while the entry is made
 	now      time.Time
 	servers  Servers
 	entry    *fsmpb.RecordEvents
@@ -48,7 +49,7 @@ type record struct {
 }
 
 func newRecord(v *fsm.View, now time.Time, servers Servers) *record {
-	r := &record{now: now, servers: servers, entry: &fsmpb.RecordEvents{}, active: v.StandingConditions(),
+	r := &record{view: v, now: now, servers: servers, entry: &fsmpb.RecordEvents{}, active: v.StandingConditions(),
 		earlier: map[string]*fsmpb.Event{}, lately: map[string]int{}}
 	left := compared
 	v.LastEvents(func(e *fsmpb.Event) bool {
