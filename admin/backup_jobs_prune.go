@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"fmt"
+	"time"
 
 	"google.golang.org/protobuf/proto"
 
@@ -80,7 +81,8 @@ func schedulesOf(ctx context.Context, c *Client, repository string) (list []*met
 }
 
 func policyOf(s *metapb.BackupSchedule) retention.Policy {
-	return retention.Policy{Hourly: int(s.Hourly), Daily: int(s.Daily), Weekly: int(s.Weekly), Monthly: int(s.Monthly)}
+	return retention.Policy{Hourly: int(s.Hourly), Daily: int(s.Daily), Weekly: int(s.Weekly), Monthly: int(s.Monthly),
+		Delay: time.Duration(s.StartMinute) * time.Minute}
 }
 
 // retentionOf applies a schedule's policy to the backups that it has made.

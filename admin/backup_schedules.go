@@ -28,13 +28,21 @@ type BackupScheduleOptions struct {
 	NoVerify   bool   // the schedule does not have its repository verified
 }
 
-// SetBackupSchedule creates or replaces a backup schedule. Its first backups start at once.
-func (c *Client) SetBackupSchedule(ctx context.Context, name string, o BackupScheduleOptions) (none views.BackupSchedule, _ error) {
+func (o BackupScheduleOptions) startMinute() (uint32, error) {
 	at, err := time.Parse("15:04", cmp.Or(o.At, "00:00"))
 	if err != nil {
-		return none, Errorf(Invalid, "invalid start time %q: expected HH:MM", o.At)
+		return 0, Errorf(Invalid, "invalid start time %q: expected HH:MM", o.At)
 	}
-	s := &metapb.BackupSchedule{Name: name, Labels: o.Labels, StartMinute: uint32(at.Hour()*60 + at.Minute()), Group: o.Group, Bandwidth: o.Bandwidth,
+	return uint32(at.Hour()*60 + at.Minute()), nil
+}
+
+// SetBackupSchedule creates or replaces a backup schedule. Its first backups start at once.
+func (c *Client) SetBackupSchedule(ctx context.Context, name string, o BackupScheduleOptions) (none views.BackupSchedule, _ error) {
+	start, err := o.startMinute()
+	if err != nil {
+		return none, err
+	}
+	s := &metapb.BackupSchedule{Name: name, Labels: o.Labels, StartMinute: start, Group: o.Group, Bandwidth: o.Bandwidth,
 		Hourly: o.Retention.Hourly, Daily: o.Retention.Daily, Weekly: o.Retention.Weekly, Monthly: o.Retention.Monthly, NoVerify: o.NoVerify}
 	if o.NoVerify {
 		if err := c.requireLevel(ctx, verificationLevel, "--no-verify"); err != nil {

@@ -71,6 +71,9 @@ func (c *Client) PlanBackupSchedule(ctx context.Context, name string, o BackupSc
 	}
 	after, keep := proto.CloneOf(before), o.Retention
 	after.Hourly, after.Daily, after.Weekly, after.Monthly = keep.Hourly, keep.Daily, keep.Weekly, keep.Monthly
+	if after.StartMinute, err = o.startMinute(); err != nil {
+		return nil, err
+	}
 	if policyOf(after).Covers(policyOf(before)) {
 		return &ExpiryPlan{}, nil
 	}

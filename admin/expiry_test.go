@@ -74,4 +74,9 @@ func TestChangesThatLetBackupsExpireListThem(t *testing.T) {
 	if question := ok(c.PlanBackupSchedule(ctx, "s", keeping(3))).Question(); question != "" {
 		t.Errorf("a longer retention: %s", question)
 	}
+	later := keeping(3)
+	later.At = "02:00"
+	if plan := ok(c.PlanBackupSchedule(ctx, "s", later)); plan.Question() == "" {
+		t.Errorf("other periods in an unreachable repository: %+v", plan)
+	}
 }

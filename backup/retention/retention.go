@@ -29,6 +29,8 @@ const MaxSkew = 5 * time.Minute
 type Policy struct {
 	Last                           int // the most recent backups
 	Hourly, Daily, Weekly, Monthly int // the last backup of each of that many periods
+
+	Delay time.Duration // of the beginning of every period
 }
 
 // IsZero reports whether the policy has no rule. Such a policy keeps everything.
@@ -40,7 +42,8 @@ func (p Policy) Covers(other Policy) bool {
 		return p.IsZero()
 	}
 	asMany := p.Last >= other.Last && p.Hourly >= other.Hourly && p.Daily >= other.Daily && p.Weekly >= other.Weekly && p.Monthly >= other.Monthly
-	return asMany && p.shortestRule() == other.shortestRule() // that rule keeps the extra backups
+	samePeriods := p.Delay == other.Delay && p.shortestRule() == other.shortestRule() // that rule keeps the extra backups
+	return asMany && samePeriods
 }
 
 // shortestRule returns the index of the rule with the shortest period, or -1.
@@ -168,12 +171,16 @@ type rule struct {
 
 func (p Policy) rules() []rule {
 	every := func(d time.Duration) func(time.Time) time.Time {
-		return func(t time.Time) time.Time { return t.Truncate(d) } // the zero time is a Monday
+		return func(t time.Time) time.Time { return t.Add(-p.Delay).Truncate(d).Add(p.Delay) } // the zero time is a Monday
+	}
+	month := func(t time.Time) time.Time {
+		year, month, _ := t.Add(-p.Delay).Date()
+		return time.Date(year, month, 1, 0, 0, 0, 0, time.UTC).Add(p.Delay)
 	}
 	return []rule{
 		{count: p.Hourly, start: every(time.Hour)},
 		{count: p.Daily, start: every(24 * time.Hour)},
 		{count: p.Weekly, start: every(7 * 24 * time.Hour)},
-		{count: p.Monthly, start: func(t time.Time) time.Time { return time.Date(t.Year(), t.Month(), 1, 0, 0, 0, 0, time.UTC) }},
+		{count: p.Monthly, start: month},
 	}
 }

@@ -35,6 +35,10 @@ func TestEachRuleKeepsTheLastBackupOfItsPeriods(t *testing.T) {
 		{Weekly: 3}:            "[02-22 23:30 03-01 23:30 03-03 12:30]",
 		{Monthly: 9}:           "[01-31 23:30 02-28 23:30 03-03 12:30]",
 		{Hourly: 2, Weekly: 2}: "[03-01 23:30 03-03 11:30 03-03 12:30]",
+
+		{Hourly: 2, Delay: 15 * time.Minute}: "[03-03 12:00 03-03 12:30]",
+		{Daily: 2, Delay: 2 * time.Hour}:     "[03-03 01:30 03-03 12:30]",
+		{Monthly: 2, Delay: 2 * time.Hour}:   "[03-01 01:30 03-03 12:30]",
 	} {
 		var times []string
 		for _, b := range kept(p, backups) {
