@@ -155,12 +155,12 @@ func (c *Client) Register(ctx context.Context, r Registration) (none views.Regis
 		r.Location.Addressing = ""
 	}
 	opened, err := OpenRepository(ctx, r.RepositoryOptions)
-	defer opened.Close()
 	if errors.Is(err, repo.ErrNoRepository) && r.revision == 0 {
 		return none, Errorf(NotFound, "%s has no backup repository; create one with %q", r.Location, "pstorage backup init")
 	} else if err != nil {
 		return none, err
 	}
+	defer opened.Close()
 	if r.ID = opened.ID().String(); !r.Location.IsS3() {
 		if r.Location.URL, err = filepath.Abs(r.Location.URL); err != nil {
 			return none, err

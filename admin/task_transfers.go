@@ -49,11 +49,11 @@ func (c *Client) StartRestore(ctx context.Context, repository, backup string, o 
 		return views.Task{}, err
 	}
 	r, err := c.OpenRegistered(ctx, repository)
-	defer r.Close()
-	if err == nil {
-		r, err = r.restoringTo(ctx, c)
-	}
 	if err != nil {
+		return views.Task{}, err
+	}
+	defer r.Close()
+	if r, err = r.restoringTo(ctx, c); err != nil {
 		return views.Task{}, err
 	}
 	r.remote = true

@@ -58,7 +58,7 @@ type faultyConn struct {
 
 func (c faultyConn) Write(b []byte) (int, error) {
 	if c.damaged > 0 && c.damaged < len(b) {
-		b[c.damaged]++
+		b = slices.Concat(b[:c.damaged], []byte{b[c.damaged] + 1}, b[c.damaged+1:])
 	}
 	for _, piece := range [][]byte{b[:10], b[10 : len(b)-1], b[len(b)-1:]} {
 		if _, err := c.Conn.Write(piece); err != nil {
