@@ -17,25 +17,63 @@ const unitBlocks = wire.MaxData / block.Size // blocks of a unit
 // that are done can be used, and the next round begins with those that requests wait for by then.
 const reconcileSlice = 200 * time.Millisecond
 
-// reconcileAll reconciles the replicas of chunks where they may differ (R5), a few chunks at a
-// time.
+// After a crash of their servers, reconciling chunks reads all of their data, and the round waits
+// for that. Chunks that no request waits for therefore give way.
+const (
+	// backgroundReconcilers is how many of them are reconciled at a time.
+	backgroundReconcilers = 2
+	// reconcileYield is how long a waiting request holds them back. Its chunk may be offline.
+	reconcileYield = 5 * time.Second
+)
+
+// reconcileAll reconciles the replicas of chunks where they may differ (R5): those that requests
+// wait for, or else the others.
 func (v *Volume) reconcileAll(list []*chunkState) {
+	var awaited, others []*chunkState
+	yield := false
+	for _, ch := range list {
+		since, waits := ch.awaitedSince()
+		if !waits {
+			others = append(others, ch)
+			continue
+		}
+		awaited = append(awaited, ch)
+		yield = yield || v.c.now()-since < int64(reconcileYield)
+	}
+	v.reconcileSome(awaited, reconcilers)
+	if !yield {
+		v.reconcileSome(others, backgroundReconcilers)
+	}
+}
+
+// awaitedSince returns when the first fragment that waits for the chunk was parked.
+func (ch *chunkState) awaitedSince() (since int64, waits bool) {
+	ch.mu.Lock()
+	defer ch.mu.Unlock()
+	if ch.parked.head == nil {
+		return 0, false
+	}
+	return ch.parked.head.parkedAt, true
+}
+
+// reconcileSome starts to reconcile chunks for one slice of time, and waits for them.
+func (v *Volume) reconcileSome(list []*chunkState, parallel int) {
 	v.gate.layerMu.Lock()
 	defer v.gate.layerMu.Unlock()
 	var wg sync.WaitGroup
 	defer wg.Wait()
-	slots := make(chan struct{}, reconcilers)
+	slots := make(chan struct{}, parallel)
 	end := v.c.now() + int64(reconcileSlice)
 	for _, ch := range list {
 		j, ok := v.newReconcile(ch)
 		if !ok {
 			continue
 		}
+		slots <- struct{}{}
 		if v.c.now() >= end {
 			v.retryRepairs() // start the next round at once
 			return
 		}
-		slots <- struct{}{}
 		wg.Go(func() {
 			j.run()
 			<-slots
