@@ -71,7 +71,7 @@ func otherModels(out io.Writer, o *search.Options) []model {
 			with(resume.RuleOf, func(rule resume.Rule) int { return tell(out, rule, search.Run(&resume.Model{Without: rule}, *o)) })},
 		{"lun", "explore a mount and an iSCSI target that use the same file; rules LUN",
 			with(lun.RuleOf, func(rule lun.Rule) int { return tell(out, rule, search.Run(&lun.Model{Without: rule}, *o)) })},
-		{"former", "explore a chunk of which only a dropped replica is left; rules Former",
+		{"outdated", "explore a chunk of which only a dropped replica is left; rules Former",
 			with(former.RuleOf, func(rule former.Rule) int { return tell(out, rule, search.Run(&former.Model{Without: rule}, *o)) })},
 		{"standby", "explore a target with paths through two hosts; rules ALUA",
 			with(standby.RuleOf, func(rule standby.Rule) int { return tell(out, rule, search.Run(&standby.Model{Without: rule}, *o)) })},
