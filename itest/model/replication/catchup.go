@@ -12,6 +12,18 @@ func (v *server) isIntactAfterCrash() bool {
 	return v.up && v.has && crashed && !v.lacksFile()
 }
 
+// hasFollowerAfterLoss reports whether a member has yet to catch up after a recorded loss. A write
+// that is acknowledged now was applied before that loss, so its flush fails, and nothing vouches
+// for it until it is read.
+func (s *State) hasFollowerAfterLoss() bool {
+	for j, v := range s.servers {
+		if s.insync.has(j) && v.lossRecorded {
+			return true
+		}
+	}
+	return false
+}
+
 func (s *State) soundMembers() (n int) {
 	for j, v := range s.servers {
 		if s.insync.has(j) && v.up && v.unverified == sound {

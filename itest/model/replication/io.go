@@ -66,7 +66,7 @@ func (t *turn) acknowledge(i int) {
 	n := *t.s
 	c := &n.clients[i]
 	id := c.write
-	if n.rank(id) > n.rank(n.floor) && n.held(id) {
+	if n.rank(id) > n.rank(n.floor) && n.held(id) && !n.hasFollowerAfterLoss() {
 		n.floor = id
 	}
 	if c.write, c.acks = 0, 0; t.Losses {
