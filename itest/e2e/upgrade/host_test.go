@@ -54,6 +54,9 @@ var kinds = map[*release][]kind{
 		{name: "closed-ha", daemons: true, closed: true, ha: true},
 		{name: "closed-killed", daemons: true, killed: true, closed: true, packed: true},
 	},
+	sixth: {
+		{name: "closed-killed", daemons: true, killed: true, closed: true, packed: true},
+	},
 }
 
 // host runs a cluster of either kind in the current folder.

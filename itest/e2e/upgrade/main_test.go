@@ -54,11 +54,13 @@ var (
 	fourth = newRelease("0.4", ".")
 	// fifth protects its block tables, and has targets that span hosts.
 	fifth = newRelease("0.5", ".")
+	// sixth adds NVMe/TCP. It is the last whose replicas cannot catch up in place.
+	sixth = newRelease("0.6", ".")
 )
 
 // hasPacks reports whether a release has packs. Those releases also tell equal checksums from equal
 // data, so their replicas need no comparison after an upgrade.
-func (r *release) hasPacks() bool { return r == fourth || r == fifth }
+func (r *release) hasPacks() bool { return r == fourth || r == fifth || r == sixth }
 
 func newRelease(version, main string) *release {
 	r := &release{version: version, commit: releases.Commits[version]}
@@ -72,7 +74,7 @@ func newRelease(version, main string) *release {
 
 // eachRelease runs a subtest for each release.
 func eachRelease(t *testing.T, test func(*testing.T, *release)) {
-	for _, r := range []*release{first, second, third, fourth, fifth} {
+	for _, r := range []*release{first, second, third, fourth, fifth, sixth} {
 		t.Run(r.commit, func(t *testing.T) { test(t, r) })
 	}
 }

@@ -70,6 +70,9 @@ func upgradeDaemonByDaemon(t *testing.T, r *release) {
 			u.replace(c.MDS[i], func() error { return c.StartMDS(ctx, i) })
 			u.must(c.AwaitMDS(ctx, len(c.MDS)))
 		}
+		if r == sixth {
+			u.crashChunkServers(program)
+		}
 		for i := range c.CS {
 			u.replace(c.CS[i], func() error { return c.StartCS(ctx, i) })
 			u.must(c.WaitWhole(ctx, wholeTimeout))
@@ -110,6 +113,21 @@ func (u *upgrade) replace(p *cluster.Process, again func() error) {
 	u.must(err)
 	u.c.Binary = today
 	u.must(again())
+}
+
+// crashChunkServers kills the release's chunk servers together. Today's leader must rebuild their
+// replicas, because they cannot catch up.
+func (u *upgrade) crashChunkServers(program string) {
+	u.t.Helper()
+	ctx := eventually.Context(u.t)
+	for _, p := range u.c.CS {
+		p.Kill()
+	}
+	u.c.Binary = program
+	for i := range u.c.CS {
+		u.must(u.c.StartCS(ctx, i))
+	}
+	u.must(u.c.WaitWhole(ctx, wholeTimeout))
 }
 
 // packBelowOldFrontEnd packs a volume, which the release's front end must still read and write.

@@ -9,7 +9,14 @@ import (
 )
 
 // Commits has the commit of each released version.
-var Commits = map[string]string{"0.1": "7c165fe", "0.2": "44deb5a", "0.3": "7bc310bb", "0.4": "f3a2cf9a", "0.5": "f9c439c3"}
+var Commits = map[string]string{
+	"0.1": "7c165fe",
+	"0.2": "44deb5a",
+	"0.3": "7bc310bb",
+	"0.4": "f3a2cf9a",
+	"0.5": "f9c439c3",
+	"0.6": "07c2807d",
+}
 
 // ErrNoHistory means that the repository lacks a commit, as a shallow clone does.
 var ErrNoHistory = errors.New("its source is not in this clone")
