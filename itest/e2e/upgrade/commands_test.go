@@ -15,7 +15,7 @@ import (
 func TestCommandsAndFlagsOfTheReleaseAreThere(t *testing.T) {
 	helps := map[string]string{}
 	eachRelease(t, func(t *testing.T, r *release) {
-		for _, line := range golden(t, r.testdata("commands.txt"), func() []string { return surfaceOf(t, r.program(t)) }) {
+		for _, line := range golden(t, r.testdata("commands.txt"), func() []string { return surfaceOf(t, r) }) {
 			command, flag, _ := strings.Cut(" "+line, " -")
 			if _, known := helps[command]; !known {
 				out, _ := exec.Command(today, append(strings.Fields(command), "--help")...).Output() // no help is reported below
@@ -60,11 +60,16 @@ var (
 )
 
 // surfaceOf lists every command with its flags, from the help of a release.
-func surfaceOf(t *testing.T, program string) (lines []string) {
+func surfaceOf(t *testing.T, r *release) (lines []string) {
 	t.Helper()
+	program := r.program(t)
 	var walk func(command []string)
 	walk = func(command []string) {
-		out, err := exec.Command(program, append(slices.Clone(command), "--help")...).Output()
+		args := append(slices.Clone(command), "--help")
+		if r == sixth && command == nil { // its short help lists only the everyday commands
+			args = []string{"help", "--all"}
+		}
+		out, err := exec.Command(program, args...).Output()
 		if err != nil {
 			t.Fatalf("%s --help: %v", strings.Join(command, " "), err)
 		}
