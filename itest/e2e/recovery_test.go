@@ -340,6 +340,7 @@ var runbookTests = map[string][]string{
 	"Bring back a server or host":                {"TestRunbookLostDisk", "TestPrometheusSeesAClusterAndItsTroubles"},
 	"Clients cannot reach a chunk server":        {"TestAServerThatAnswersNoClientIsTakenBackMoreAndMoreSeldom"},
 	"Replace a failed disk":                      {"TestRunbookLostDisk", "TestADyingDiskIsShownUntilItIsReplaced"},
+	"Outdated replicas":                          {"TestRunbookOutdatedReplicas"},
 	"Free or add space":                          {"TestRunbookFullDisk", "TestDisksFillInTurn", "TestRunbookFullCluster"},
 	"Add a chunk server that the metadata lacks": {"TestAnUnknownChunkServerIsReportedAndPreventsTheAcceptance"},
 	"Requests fail":                              {"TestRunbookFullCluster"},
