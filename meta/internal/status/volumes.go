@@ -213,7 +213,7 @@ func (j *volumeJudge) offlineChunks(a Degradation, down []uint32) health.Conditi
 	switch {
 	case len(down) == 0 && len(a.awaited) > 0:
 		c.What += "All chunk servers with a valid replica were dropped"
-		c.Advice = "wait until the chunks are recreated, or add a chunk server if none has space. Then " + seeRecovery
+		c.Advice = `wait until the chunks are recreated, or run "pstorage disk add" if no chunk server has space. Then ` + seeRecovery
 	case len(down) == 0:
 		c.What += "No running chunk server has a valid replica"
 		c.Advice = `check the disks. If one has failed permanently, "pstorage disk remove ID --lose-data" on its host gives up its chunks, but first ` + seeRecovery
