@@ -52,7 +52,7 @@ func PowerCut(ctx context.Context, binary, scripts, dir string, rounds int, seed
 	for round := range rounds {
 		r := powerRound{uri: "nbd://" + address + "/v", model: model, report: report,
 			pause:       time.Duration(1000+random.IntN(5000)) * time.Millisecond,
-			beforeAway:  round%awayInterval != awayInterval-1,
+			beforeAway:  round > 0 && round%awayInterval != awayInterval-1, // at first there is no chunk
 			writesCache: round%(2*awayInterval) != awayInterval-2}
 		if round%awayInterval != 0 {
 			r.away, r.dies = 1+random.IntN(powerServers), round%awayInterval == awayInterval-2
