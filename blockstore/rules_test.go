@@ -47,9 +47,6 @@ func TestEachRuleIsNeeded(t *testing.T) {
 					t.Errorf("with all rules: %v", err)
 				}
 			})
-			if !rules.CanLeaveOut {
-				return
-			}
 			synctest.Test(t, func(t *testing.T) {
 				if err := c.scenario(t, c.rule); err == nil {
 					t.Error("nothing went wrong although the rule was left out")

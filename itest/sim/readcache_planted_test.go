@@ -1,17 +1,17 @@
-//go:build plantedbugs
-
 package sim
 
 import (
 	"testing"
 	"time"
 
+	"pstorage/itest/harness/effort"
 	"pstorage/meta/rules"
 )
 
 // TestEachRuleOfTheCacheIsNeededInACrowd shows that random runs find a bug of the cache,
 // without a script.
 func TestEachRuleOfTheCacheIsNeededInACrowd(t *testing.T) {
+	effort.Slow(t)
 	const maxSeeds = 30
 	for _, rule := range []rules.Set{rules.CacheWrite, rules.CacheEpoch} {
 		var found []string

@@ -1,9 +1,7 @@
 // Package rules names the rules that keep data safe (docs/internals/rules.md), so that a test
 // can switch one off in a running system and check that something notices.
 //
-// Only a build with the tag plantedbugs can switch rules off: the simulator's, and that of tests
-// which prove that a rule is needed. In any other build Has is constantly false, whatever the set,
-// so the compiler removes the code for a missing rule.
+// Only a test program can switch rules off. In any other, Has is false whatever the set.
 //
 // Code that keeps a rule gets a Set when it is created, and asks it at the point where the rule
 // decides.

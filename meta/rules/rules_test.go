@@ -19,8 +19,8 @@ func TestEachRuleHasItsOwnName(t *testing.T) {
 		if r.String() != variables[i][1] {
 			t.Errorf("%s is named %v", variables[i][1], r)
 		}
-		if r.Has(r) != CanLeaveOut || Set(0).Has(r) {
-			t.Errorf("rule %v is left out: %v; of a build that can: %v", r, r.Has(r), CanLeaveOut)
+		if !r.Has(r) || Set(0).Has(r) {
+			t.Errorf("rule %v is missing from its own set, or in the empty one", r)
 		}
 	}
 }
@@ -50,8 +50,8 @@ func TestTheOperatorOrNeverYieldsAnotherRule(t *testing.T) {
 		}
 	}
 	defer func() {
-		if panicked := recover() != nil; panicked != CanLeaveOut {
-			t.Errorf("panicked: %v", panicked)
+		if recover() == nil {
+			t.Error("an invalid set does not panic")
 		}
 	}()
 	if (R3 | PackClean).Has(PackPartial) {

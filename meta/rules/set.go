@@ -5,11 +5,11 @@ import (
 	"slices"
 	"strings"
 	"sync"
+	"testing"
 )
 
 // Set is a set of rules that are switched off. The zero value keeps all rules, and equal sets are
-// equal values. Combine sets with With. A build that can leave rules out panics at a set that was
-// made with the operator |.
+// equal values. Combine sets with With. A test panics at a set that was made with the operator |.
 //
 // A Set is the number of an entry in a table, so there can be any number of rules. It is an integer
 // because released structs have fields of this type.
@@ -54,14 +54,14 @@ func (s Set) lookup() (names []string, valid bool) {
 
 func (s Set) names() []string {
 	names, valid := s.lookup()
-	if !valid && CanLeaveOut {
+	if !valid && testing.Testing() {
 		panic("invalid set of rules: combine rules with Set.With, not with |")
 	}
 	return names
 }
 
 // Has reports whether a rule is switched off.
-func (s Set) Has(rule Set) bool { return CanLeaveOut && s != 0 && s.overlaps(rule) }
+func (s Set) Has(rule Set) bool { return s != 0 && testing.Testing() && s.overlaps(rule) }
 
 func (s Set) overlaps(other Set) bool {
 	names := s.names()

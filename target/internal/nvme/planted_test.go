@@ -1,5 +1,3 @@
-//go:build plantedbugs
-
 package nvme
 
 import "testing"
