@@ -13,7 +13,7 @@ import (
 	"pstorage/itest/harness/nbd"
 )
 
-// A front end of the second release knows nothing of attachments, and is fenced all the same.
+// A front end of the previous release obeys today's leader when it is fenced.
 func TestAnOldFrontEndCanBeFenced(t *testing.T) {
 	ctx := eventually.Context(t)
 	c, err := cluster.New(ctx, today, t.TempDir(), cluster.Options{})
@@ -23,7 +23,7 @@ func TestAnOldFrontEndCanBeFenced(t *testing.T) {
 	h.admin("create", "v", "-s", "8M")
 	old, err := c.AddFrontEnd(ctx, "old")
 	h.must(err)
-	old.Binary = second.program(t)
+	old.Binary = previous.program(t)
 	h.must(old.Start(ctx))
 
 	model := expected.New(8*mib, 1)

@@ -4,9 +4,8 @@ package upgrade
 
 import "testing"
 
-// The runner starts this test before all others, so that no compiler runs beside a cluster.
-func TestBuildReleases(t *testing.T) {
-	eachRelease(t, func(t *testing.T, r *release) { r.program(t) })
-}
+// The runner starts these tests before all others, so that no compiler runs beside a cluster.
 
-func TestBuildAPIDiff(t *testing.T) { buildAPIDiff(t) }
+func TestBuildThePreviousRelease(t *testing.T) { previous.program(t) }
+
+func TestBuildAReleaseThatIsTooOld(t *testing.T) { tooOld.program(t) }

@@ -11,21 +11,19 @@ import (
 	"testing"
 )
 
-// Scripts written for the release find its commands and flags.
+// Scripts written for the previous release find its commands and flags.
 func TestCommandsAndFlagsOfTheReleaseAreThere(t *testing.T) {
 	helps := map[string]string{}
-	eachRelease(t, func(t *testing.T, r *release) {
-		for _, line := range golden(t, r.testdata("commands.txt"), func() []string { return surfaceOf(t, r) }) {
-			command, flag, _ := strings.Cut(" "+line, " -")
-			if _, known := helps[command]; !known {
-				out, _ := exec.Command(today, append(strings.Fields(command), "--help")...).Output() // no help is reported below
-				helps[command] = string(out)
-			}
-			if !accepts(helps[command], strings.Fields(command), flag) {
-				t.Errorf("pstorage %s is not there any more", line)
-			}
+	for _, line := range golden(t, previous.testdata("commands.txt"), func() []string { return surfaceOf(t, previous) }) {
+		command, flag, _ := strings.Cut(" "+line, " -")
+		if _, known := helps[command]; !known {
+			out, _ := exec.Command(today, append(strings.Fields(command), "--help")...).Output() // no help is reported below
+			helps[command] = string(out)
 		}
-	})
+		if !accepts(helps[command], strings.Fields(command), flag) {
+			t.Errorf("pstorage %s is not there any more", line)
+		}
+	}
 }
 
 // accepts reports whether a help text is that of the command, possibly under an alias, and lists
@@ -54,7 +52,7 @@ func golden(t *testing.T, path string, lines func() []string) []string {
 
 var (
 	subcommand = regexp.MustCompile(`^  ([a-z][a-z-]+) +[A-Z]`)
-	// Later releases group their commands under several headings.
+	// The commands are grouped under several headings.
 	otherSection = regexp.MustCompile(`(?i)^(usage|aliases|examples|.*topics):$|[^:]$|^$`)
 	flagLine     = regexp.MustCompile(`^ {2,6}(?:(-\w), )?(--[a-z0-9-]+)`)
 )
@@ -66,7 +64,7 @@ func surfaceOf(t *testing.T, r *release) (lines []string) {
 	var walk func(command []string)
 	walk = func(command []string) {
 		args := append(slices.Clone(command), "--help")
-		if r == sixth && command == nil { // its short help lists only the everyday commands
+		if command == nil { // the short help lists only the everyday commands
 			args = []string{"help", "--all"}
 		}
 		out, err := exec.Command(program, args...).Output()

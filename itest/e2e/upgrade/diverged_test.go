@@ -4,7 +4,6 @@ package upgrade
 
 import (
 	"bytes"
-	"crypto/sha256"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -17,7 +16,6 @@ import (
 
 	"pstorage/admin/views"
 	"pstorage/itest/harness/blockdata"
-	"pstorage/itest/harness/cluster"
 	"pstorage/itest/harness/eventually"
 )
 
@@ -172,62 +170,4 @@ func TestDivergedReplicasOfTheReleaseAreFoundAndResolved(t *testing.T) {
 		h.admin("scrub", "--wait")
 		h.stop()
 	})
-}
-
-// Each restarted server resyncs from the first of the others, so the stale block spreads to all.
-func TestARollingUpgradeSavesVersionsBeforeResyncsOverwriteThem(t *testing.T) {
-	ctx := eventually.Context(t)
-	c, err := cluster.New(ctx, third.program(t), t.TempDir(), cluster.Options{})
-	h, u := &host{t: t, binary: today, daemons: c}, &upgrade{t, c}
-	h.must(err)
-	t.Cleanup(h.kill)
-	v, lonely := h.diverge("busy", 1), h.diverge("lonely", 1, 2)
-	u.replace(c.MDS[0], func() error { return c.StartMDS(ctx, 0) })
-	eventually.Succeeds(t, time.Minute, func() error {
-		if !strings.Contains(h.admin("get-event", "--json"), "metadata-upgraded") {
-			return errors.New("the metadata level has not risen")
-		}
-		return c.WaitWhole(ctx, wholeTimeout)
-	})
-	h.missWrite(lonely, 64*kib, staleBlock, 0) // only this server has its right block
-	lonely.close()
-	h.wantUnconfirmed(0)
-	for i := range c.CS {
-		h.missWrite(v, 64*kib, blockdata.Colliding(uint64(i), 4*kib), i)
-	}
-	h.awaitComparison()
-	h.resolve("busy")
-	h.verify("busy", mib, v.close().sum())
-}
-
-// The front end dies before the replicas were compared, and its successor reconciles them.
-func TestReconciliationDuringAnUpgradeSavesTheVersionsThatItOverwrites(t *testing.T) {
-	ctx := eventually.Context(t)
-	c, err := cluster.New(ctx, third.program(t), t.TempDir(), cluster.Options{})
-	h, u := &host{t: t, binary: today, daemons: c}, &upgrade{t, c}
-	h.must(err)
-	t.Cleanup(h.kill)
-	h.diverge("crashed", 0, 2).close()
-	u.replace(c.Targets, func() error { return c.StartTargets(ctx) })
-	u.replace(c.MDS[0], func() error { return c.StartMDS(ctx, 0) })
-	u.replace(c.CS[1], func() error { return c.StartCS(ctx, 1) })
-	h.must(c.WaitWhole(ctx, wholeTimeout))
-	h.open("crashed", make(image, mib)).put(0, staleBlock)
-	c.Targets.Kill()
-	h.must(c.StartTargets(ctx))
-	v := h.open("crashed", make(image, mib))
-	h.must(v.client.Read(v.image, 0))
-	if !bytes.HasPrefix(v.image[divergedAt:], staleBlock) {
-		t.Fatal("reconciliation has not copied the stale version")
-	}
-	h.wantUnconfirmed(1)
-}
-
-// wantUnconfirmed checks that a chunk server has saved the right block.
-func (h *host) wantUnconfirmed(server int) {
-	h.t.Helper()
-	saved, err := filepath.Glob(fmt.Sprintf("%s/store/unconfirmed/*.%d.%.4x", h.daemons.CSDir(server), divergedAt, sha256.Sum256(rightBlock)))
-	if len(saved) == 0 {
-		h.t.Errorf("server %d has not saved the version that only it had: %v", server, err)
-	}
 }

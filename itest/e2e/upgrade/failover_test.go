@@ -32,7 +32,7 @@ func (u *upgrade) newLab(program string) *failover.Lab {
 // writes to a target that moves between both versions. Afterwards it still survives a dead host.
 func TestHostsThatFailOverAreUpgradedOneByOne(t *testing.T) {
 	ctx, u := eventually.Context(t), &upgrade{t: t}
-	lab := u.newLab(second.program(t))
+	lab := u.newLab(previous.program(t))
 	u.must(lab.RequireAuth(ctx))
 	user, err := lab.StartUser()
 	u.must(err)
@@ -51,10 +51,10 @@ func TestHostsThatFailOverAreUpgradedOneByOne(t *testing.T) {
 	u.must(err)
 }
 
-// A released front end would serve only one of the targets that share an address.
-func TestASharedAddressFailsOverPastAnOldFrontEnd(t *testing.T) {
+// The front end of the previous release takes over all targets that share an address.
+func TestASharedAddressFailsOverToAnOldFrontEnd(t *testing.T) {
 	const tenant = "iqn.2014-04.com.pstorage:tenant"
-	ctx, u, program := eventually.Context(t), &upgrade{t: t}, second.program(t)
+	ctx, u, program := eventually.Context(t), &upgrade{t: t}, previous.program(t)
 	lab := u.newLab(today)
 	// The leader must survive, because it logs a new connection only up to a second later.
 	current, err := lab.Leading(ctx)
@@ -66,20 +66,21 @@ func TestASharedAddressFailsOverPastAnOldFrontEnd(t *testing.T) {
 	lab.Binary = program
 	u.must(old.Serve(ctx))
 	lab.Binary = today
+	u.must(lab.Ready(ctx))
 	for _, command := range [][]string{
 		{"iscsi", "create", "-n", tenant, "-a", failover.Address, "-a", failover.SecondAddress},
 		{"iscsi", "lun-add", "-t", tenant, "-l", "1", "-s", "1M"},
 		{"iscsi", "start", "-t", tenant},
+		{"shaman", "drain"},
 	} {
 		_, err := current.Run(ctx, command...)
 		u.must(err)
 	}
-	u.must(lab.Ready(ctx))
 	user, err := lab.StartUser()
 	u.must(err)
 	u.must(errors.Join(user.Await(ctx), server.PowerOff(), user.Await(ctx)))
-	if server, err = lab.Served(ctx); err != nil || server != current {
-		t.Errorf("the address did not move to the upgraded host: %v", err)
+	if server, err = lab.Served(ctx); err != nil || server != old {
+		t.Errorf("the address did not move to the old host: %v", err)
 	}
 	eventually.Succeeds(t, time.Minute, func() error {
 		session, err := lab.Login(iscsi.Options{Initiator: "iqn.2014-04.com.example:host", Target: tenant})

@@ -9,61 +9,39 @@ import (
 	"strings"
 	"testing"
 
-	"pstorage/admin"
 	"pstorage/itest/harness/releases"
-	"pstorage/meta/jobs/worker" // programs of 0.3 import this path
 )
 
 // The packages that docs/reference/library.md promises to other programs.
-var (
-	dataLibrary = []string{"backup", "backup/stream", "blockstore", "blockstore/block", "meta/client"}
-	library     = slices.Concat(dataLibrary, []string{"admin", "admin/attr", "admin/views", "meta/metapb"})
-)
+var library = []string{"admin", "admin/attr", "admin/views", "backup", "backup/stream", "blockstore", "blockstore/block",
+	"meta/client", "meta/metapb"}
 
-// apidiff does not follow this alias.
-var _ func(*admin.Client) worker.Handler = (*admin.Client).MirrorHandler
-
-// Programs that use the library of the release still compile.
+// Programs that use the library of the previous release still compile.
 func TestTheLibraryIsCompatibleWithTheRelease(t *testing.T) {
-	apidiff, exports := buildAPIDiff(t), t.TempDir()
-	export := func(t *testing.T, source, pkg, name string) string {
-		file := filepath.Join(exports, name+"-"+strings.ReplaceAll(pkg, "/", "-"))
-		output(t, source, apidiff, "-w", file, "./"+pkg)
-		return file
-	}
-	current := map[string]string{}
+	apidiff, exports, source := buildAPIDiff(t), t.TempDir(), previous.source(t)
+	before, now := filepath.Join(exports, "previous"), filepath.Join(exports, "today")
+	changes := map[string][]string{}
 	for _, pkg := range library {
-		current[pkg] = export(t, repository, pkg, "today")
+		output(t, source, apidiff, "-w", before, "./"+pkg)
+		output(t, repository, apidiff, "-w", now, "./"+pkg)
+		for line := range strings.Lines(output(t, source, apidiff, "-incompatible", before, now)) {
+			changes[pkg] = append(changes[pkg], strings.TrimSpace(strings.TrimPrefix(line, "- ")))
+		}
 	}
-	eachRelease(t, func(t *testing.T, r *release) {
-		source, changes := r.source(t), map[string][]string{}
-		for _, pkg := range r.library() {
-			report := output(t, source, apidiff, "-incompatible", export(t, source, pkg, r.commit), current[pkg])
-			for line := range strings.Lines(report) {
-				changes[pkg] = append(changes[pkg], strings.TrimSpace(strings.TrimPrefix(line, "- ")))
-			}
+	for _, d := range releases.Differences(previous.version) {
+		if d.Test != releases.API {
+			continue
 		}
-		for _, d := range releases.Differences(r.version) {
-			if d.Test == releases.API && !d.Sometimes && !slices.ContainsFunc(changes[d.Package], d.Symptom.MatchString) {
-				t.Errorf("%s has no change like %s. Remove the entry from %s.", d.Package, d.Symptom, releases.List)
-			} else if d.Test == releases.API {
-				changes[d.Package] = slices.DeleteFunc(changes[d.Package], d.Symptom.MatchString)
-			}
+		if !d.Sometimes && !slices.ContainsFunc(changes[d.Package], d.Symptom.MatchString) {
+			t.Errorf("%s has no change like %s. Remove the entry from %s.", d.Package, d.Symptom, releases.List)
 		}
-		for pkg, lines := range changes {
-			for _, line := range lines {
-				t.Errorf("%s: %s", pkg, line)
-			}
-		}
-	})
-}
-
-// library returns the packages that the release promised.
-func (r *release) library() []string {
-	if r == first || r == second {
-		return dataLibrary
+		changes[d.Package] = slices.DeleteFunc(changes[d.Package], d.Symptom.MatchString)
 	}
-	return library
+	for pkg, lines := range changes {
+		for _, line := range lines {
+			t.Errorf("%s: %s", pkg, line)
+		}
+	}
 }
 
 // buildAPIDiff returns the path of apidiff. The tool has its own module, which keeps its

@@ -56,6 +56,10 @@ var (
 	fifth = newRelease("0.5", ".")
 	// sixth adds NVMe/TCP. It is the last whose replicas cannot catch up in place.
 	sixth = newRelease("0.6", ".")
+
+	// previous is the only release whose programs can run beside today's.
+	previous = sixth
+	tooOld   = fifth
 )
 
 // hasPacks reports whether a release has packs. Those releases also tell equal checksums from equal

@@ -18,17 +18,15 @@ import (
 	"pstorage/itest/harness/ports"
 )
 
-// Dashboards and alerts written for the release find its metrics and labels.
+// Dashboards and alerts written for the previous release find its metrics and labels.
 func TestMetricsOfTheReleaseAreThere(t *testing.T) {
 	has := metricsOf(t, today)
 	journaled := disk.OverwritesInPlace(t.TempDir()) // elsewhere, no release has an internal journal
-	eachRelease(t, func(t *testing.T, r *release) {
-		for _, series := range golden(t, r.testdata("metrics.txt"), func() []string { return metricsOf(t, r.program(t)) }) {
-			if !slices.Contains(has, series) && (journaled || !strings.HasPrefix(series, "pstorage_cs_journal_")) {
-				t.Errorf("%s is not there any more", series)
-			}
+	for _, series := range golden(t, previous.testdata("metrics.txt"), func() []string { return metricsOf(t, previous.program(t)) }) {
+		if !slices.Contains(has, series) && (journaled || !strings.HasPrefix(series, "pstorage_cs_journal_")) {
+			t.Errorf("%s is not there any more", series)
 		}
-	})
+	}
 }
 
 var (

@@ -15,9 +15,8 @@ import (
 	"pstorage/itest/harness/nbd"
 )
 
-// A front end of the second release cannot follow when levels are replaced. They stay while it has
-// the volume open, and it reads the merged levels afterward.
-func TestAnOldFrontEndDelaysTheMergingOfLevels(t *testing.T) {
+// A front end of the previous release keeps its volume open while levels are merged below it.
+func TestAnOldFrontEndFollowsTheMergingOfLevels(t *testing.T) {
 	ctx := eventually.Context(t)
 	c, err := cluster.New(ctx, today, t.TempDir(), cluster.Options{})
 	h := &host{t: t, binary: today, daemons: c}
@@ -26,21 +25,13 @@ func TestAnOldFrontEndDelaysTheMergingOfLevels(t *testing.T) {
 	h.admin("create", "v", "-s", "8M")
 	old, err := c.AddFrontEnd(ctx, "old")
 	h.must(err)
-	old.Binary = second.program(t)
+	old.Binary = previous.program(t)
 	h.must(old.Start(ctx))
 	model := expected.New(8*mib, 1)
 	connect := func() *nbd.Client {
 		client, err := nbd.Connect(old.NBD("v"))
 		h.must(err)
 		return client
-	}
-	awaitPending := func(want string) {
-		eventually.Succeeds(t, 2*time.Minute, func() error {
-			if got := h.admin("ls", "--pending", "--json"); !strings.Contains(got, want) {
-				return fmt.Errorf("pending: %s, want %s", got, want)
-			}
-			return nil
-		})
 	}
 
 	var snapshots []string
@@ -53,12 +44,11 @@ func TestAnOldFrontEndDelaysTheMergingOfLevels(t *testing.T) {
 	}
 	client := connect()
 	h.admin(append([]string{"snapshot", "delete", "--yes"}, snapshots...)...)
-	awaitPending("v is open on old: that client is too old")
-	h.must(errors.Join(model.Verify(client), client.Close()))
-	_, err = old.Stop()
-	h.must(err)
-	awaitPending("[]")
-	h.must(old.Start(ctx))
-	client = connect()
+	eventually.Succeeds(t, 2*time.Minute, func() error {
+		if got := h.admin("ls", "--pending", "--json"); !strings.Contains(got, "[]") {
+			return fmt.Errorf("pending: %s", got)
+		}
+		return nil
+	})
 	h.must(errors.Join(model.Verify(client), client.Close()))
 }

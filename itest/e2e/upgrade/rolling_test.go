@@ -17,19 +17,15 @@ const (
 	wholeTimeout = 2 * time.Minute
 )
 
-// A running cluster of the release is upgraded daemon by daemon, while fio writes and verifies: no
-// request fails.
+// A running cluster of the previous release is upgraded daemon by daemon, while fio writes and
+// verifies: no request fails.
 func TestARunningClusterIsUpgradedDaemonByDaemon(t *testing.T) {
 	if err := workload.Need("fio"); err != nil {
 		t.Skip(err)
 	}
-	eachRelease(t, upgradeDaemonByDaemon)
-}
-
-func upgradeDaemonByDaemon(t *testing.T, r *release) {
-	program := r.program(t)
+	program := previous.program(t)
 	ctx := eventually.Context(t)
-	c, err := cluster.New(ctx, program, t.TempDir(), cluster.Options{MDS: 3, Journal: 32, Closed: r != first})
+	c, err := cluster.New(ctx, program, t.TempDir(), cluster.Options{MDS: 3, Journal: 32, Closed: true})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -47,22 +43,13 @@ func upgradeDaemonByDaemon(t *testing.T, r *release) {
 		}
 	}
 	h := &host{t: t, binary: program, daemons: c}
-	if r != first {
-		old := h.mount() // it stays the release's throughout
-		old.populate()
-		defer func() {
-			old.verify()
-			h.binary = today
-			h.mount().verify()
-		}()
-	}
+	old := h.mount() // it stays the release's throughout
+	old.populate()
 	kept := h.open("kept", make(image, dbSize))
 	kept.write(0, 8*mib, 1)
 	kept.close()
 	packed := held{}
-	if r.hasPacks() {
-		h.makePacked(packed)
-	}
+	h.makePacked(packed)
 
 	u := &upgrade{t, c}
 	u.underLoad(func() {
@@ -70,9 +57,7 @@ func upgradeDaemonByDaemon(t *testing.T, r *release) {
 			u.replace(c.MDS[i], func() error { return c.StartMDS(ctx, i) })
 			u.must(c.AwaitMDS(ctx, len(c.MDS)))
 		}
-		if r == sixth {
-			u.crashChunkServers(program)
-		}
+		u.crashChunkServers(program)
 		for i := range c.CS {
 			u.replace(c.CS[i], func() error { return c.StartCS(ctx, i) })
 			u.must(c.WaitWhole(ctx, wholeTimeout))
@@ -86,12 +71,12 @@ func upgradeDaemonByDaemon(t *testing.T, r *release) {
 	u.underLoad(func() {
 		h.verify("kept", dbSize, before)
 		h.admin("snapshot", "create", "kept", "load", "--name", "upgraded")
-		if !r.hasPacks() {
-			h.awaitComparison()
-		}
 		h.admin("scrub", "--wait")
 	})
 	h.verify("kept@upgraded", dbSize, before)
+	old.verify()
+	h.binary = today
+	h.mount().verify()
 }
 
 type upgrade struct {

@@ -18,6 +18,9 @@ var Commits = map[string]string{
 	"0.6": "07c2807d",
 }
 
+// Previous is the only release whose programs can run beside today's.
+const Previous = "0.6"
+
 // ErrNoHistory means that the repository lacks a commit, as a shallow clone does.
 var ErrNoHistory = errors.New("its source is not in this clone")
 
