@@ -1,6 +1,6 @@
 # make run       Run a complete cluster in one process, with its data in ./.data (or DATA=DIR).
 # make test      Run the short tests of the core. They need only Go, and no root.
-# make test-all  Run the same tests as CI. This installs the required tools with apt.
+# make test-all  Run all tests, which takes hours. This installs the required tools with apt.
 # make help      List all targets.
 
 GO         ?= go
@@ -8,7 +8,7 @@ RELEASE    := $(shell sed -n 's/^const Release = "\(.*\)"/\1/p' cli/cmdutil/vers
 VERSION    ?= $(RELEASE)$(addprefix +,$(shell git describe --always --dirty --abbrev=8 --exclude='*' 2>/dev/null))
 PREFIX     ?= /usr/local
 DATA       ?= .data
-SEEDS      ?= 20
+BASE       ?= main
 FUZZTIME   ?= 10s
 STATICCHECK ?= honnef.co/go/tools/cmd/staticcheck@v0.8.2
 NFPM       ?= v2.49.1
@@ -31,16 +31,17 @@ endif
 
 KEEP_GOING = $(findstring k,$(firstword -$(MAKEFLAGS)))
 RUN_TIER = PATH="$$PATH:/usr/sbin:/sbin:$(CURDIR)/.cache/seaweedfs/bin" $(GO) run ./itest/runner \
-	$(if $(KEEP_GOING),-keep-going) $(if $(STRICT),-strict) $(if $(REST),-rest) -packages '$(value ONLY)'
+	$(if $(KEEP_GOING),-keep-going) $(if $(STRICT),-strict) $(if $(RESUME),-resume) -base '$(BASE)' -packages '$(value ONLY)'
 
 LDFLAGS = -s -w -X main.version=$(VERSION)
 # The program installs its own files. One that is built for another processor cannot run here.
 INSTALL_FILES = $(if $(GOARCH),GOARCH= $(GO) run -trimpath -ldflags '$(LDFLAGS)' .,$(PROGRAM)) install-files
 RELOAD = if [ -z "$(DESTDIR)" ] && [ -d /run/systemd/system ] && [ $$(id -u) = 0 ]; then systemctl daemon-reload; fi
 
+TIERS = $(addprefix test-,other ci changed unit race sim model e2e e2e-suites upgrade compat compat-suites arm64)
+
 .PHONY: help build run proto docs install uninstall packages image clean
-.PHONY: test quick test-all test-deps lint test-other test-unit test-sim test-e2e test-race test-soak test-release
-.PHONY: test-compat-0.4 test-compat-0.5 test-arm64
+.PHONY: test quick test-all test-deps lint test-soak $(TIERS)
 .PHONY: soak race seeds fuzz sim replay sim-bugs model bench judge interop
 # Tests in real time must not share the machine with another tier.
 .NOTPARALLEL:
@@ -60,23 +61,21 @@ run: build
 test quick:
 	@$(RUN_TIER) short $(if $(value ONLY),other)
 
-## test-all   Run all tiers in sequence, as CI does, and each test once. make -k continues after a failure.
-test-all: REST = 1
-test-all: test test-other test-deps lint test-unit test-race test-sim test-e2e test-soak
+## test-all   Run the long tier: all tests at full size (as root). RESUME=1 leaves out those that have passed.
+##            Its parts are test-unit, test-race, test-sim, test-model, test-e2e, test-e2e-suites,
+##            test-upgrade, test-compat, test-compat-suites, test-arm64 and test-soak.
+test-all: test-deps
+	@$(RUN_TIER) all
+	@$(MAKE) --no-print-directory test-soak
 
 ## test-deps  Install the tools that the other tiers need (uses apt and sudo).
 test-deps:
 	@itest/install-tools
 
 ## test-other Run the short tests of the packages that make test leaves out. They also need only Go.
-## test-unit  Run all unit tests at full size.
-## test-sim   Run the simulations, the models and the planted bugs, with fixed seeds.
-## test-e2e   Test real daemons with real clients, a browser and old releases (as root).
-## test-race  Test the data path, the leader and HA with the race detector (requires a C compiler).
-## test-release  Run the tests that are too slow for CI (itest/runner/release-tests.txt), and the next three.
-## test-compat-0.4, test-compat-0.5  Run that release's end-to-end tests against today's binary.
-## test-arm64 Test the formats and the daemons for arm64 (requires qemu-user).
-test-other test-unit test-sim test-e2e test-race test-release test-compat-0.4 test-compat-0.5 test-arm64: test-%:
+## test-ci    Run the race detector, the main simulations and the end-to-end tests of CI (as root).
+## test-changed  Repeat the tests that are new or changed since the branch BASE (main).
+$(TIERS): test-%:
 	@$(RUN_TIER) $*
 
 ## test-soak  Run each step of the soak test once, with one guest and a fixed seed (as root).
@@ -94,15 +93,16 @@ race:
 ## seeds      Run the property tests and simulations with a new random seed, or with SEED.
 seeds:
 	@seed=$(or $(SEED),$$(od -An -N4 -tu4 /dev/urandom | tr -d ' ')) && echo "make seeds SEED=$$seed" && \
-		SEED=$$seed RAPID_SEED=$$seed $(RUN_TIER) unit sim
+		SEED=$$seed RAPID_SEED=$$seed $(RUN_TIER) unit sim model
 
 ## fuzz       Run every fuzz target for FUZZTIME (10s).
 fuzz:
 	itest/run-fuzz $(FUZZTIME)
 
-## sim        Run the failure simulations with SEEDS (20) seeds each.
+## sim        Run the main simulations with SEEDS (20) seeds each.
+sim: export SEEDS ?= 20
 sim:
-	itest/run-sim $(SEEDS)
+	@RAPID_CHECKS=$$((SEEDS * 10)) $(RUN_TIER) seeds
 
 ## replay     Simulate with a fixed schedule (TEST=, SEED=, SCHEDULE=; see docs/internals/testing.md).
 replay:
@@ -114,7 +114,7 @@ model:
 
 ## sim-bugs   Disable each safety rule in turn and check that the simulator notices (BUG=RULE).
 sim-bugs:
-	$(GO) test -tags plantedbugs -count=1 -v -run 'TestEachRuleLeftOutIsNoticed/$(if $(BUG),^$(BUG)$$)' ./itest/sim
+	$(GO) test -count=1 -v -run 'TestEachRuleLeftOutIsNoticed/$(if $(BUG),^$(BUG)$$)' ./itest/sim
 
 ## bench      Benchmark pstorage and its peers (BENCH=; see go run ./itest/bench -h).
 bench: build
@@ -128,7 +128,7 @@ judge: build
 interop:
 	cd itest/interop && $(GO) test -count=1 $(value INTEROP) .
 
-## lint       Run gofmt, go vet and staticcheck, and check import directions and size limits.
+## lint       Run go vet and staticcheck. make test checks formatting, import directions and size limits.
 lint: .cache/staticcheck
 	itest/run-lint $<
 

@@ -117,11 +117,8 @@ func allShort[N ast.Node](set *token.FileSet, entries []N) bool {
 	return !slices.ContainsFunc(entries, func(entry N) bool { return linesOf(set, entry) > maxEntryLines })
 }
 
-// mayCallShort lists the files whose use of testing.Short the runner can see in a test's log.
-var mayCallShort = []string{"itest/harness/effort/effort.go", "itest/e2e/main_test.go", "meta/metatest/long.go"}
-
-// checkHabits looks for code that ends the process from within a package, for tests that scale
-// themselves down unnoticed, and for notes of unfinished work.
+// checkHabits looks for code that ends the process from within a package, and for notes of
+// unfinished work.
 func (s *Source) checkHabits(set *token.FileSet, file *ast.File, name string, test bool) {
 	complain := func(at token.Pos, what string) {
 		s.Habits = append(s.Habits, fmt.Sprintf("%s:%d: %s", name, set.Position(at).Line, what))
@@ -131,11 +128,10 @@ func (s *Source) checkHabits(set *token.FileSet, file *ast.File, name string, te
 		if !ok {
 			return true
 		}
-		switch called := types.ExprString(call); {
-		case (called == "os.Exit" || strings.HasPrefix(called, "log.Fatal")) && !test && file.Name.Name != "main":
+		called := types.ExprString(call)
+		exits := called == "os.Exit" || strings.HasPrefix(called, "log.Fatal")
+		if exits && !test && file.Name.Name != "main" {
 			complain(call.Pos(), "only a main function may end the process")
-		case called == "testing.Short" && !slices.Contains(mayCallShort, filepath.ToSlash(name)):
-			complain(call.Pos(), "use package effort, or CI will not repeat the test at full size")
 		}
 		return true
 	})

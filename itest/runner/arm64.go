@@ -25,8 +25,8 @@ var formatTest = regexp.MustCompile(`Format|Golden|NeverChange|AreStable|StaysRe
 // tests of later clusters make it start itself, which fails unless binfmt_misc is set up.
 var arm64 = []stage{
 	{name: "arm64-formats", build: arm64Build, packages: func(dir string) bool { return slices.Contains(formatPackages, dir) },
-		tests: func(t test) bool { return formatTest.MatchString(t.name) }},
-	{name: "arm64-daemons", daemons: true, product: &arm64Build, packages: under("itest/smoke", "itest/e2e/upgrade"),
+		tests: formatTest.MatchString},
+	{name: "arm64-daemons", product: &arm64Build, packages: under("itest/smoke", "itest/e2e/upgrade"),
 		flags: []string{"-test.run=" + pattern([]string{"TestNBDAndISCSIShareDataThatSurvivesACrash",
 			"TestClustersOfTheReleaseOpen/" + releases.Commits["0.4"] + "/packed"})}},
 }

@@ -26,7 +26,8 @@ type build struct {
 }
 
 var (
-	plantedBuild = build{name: "planted", flags: []string{"-tags=plantedbugs"}}
+	testBuild    = build{}
+	shippedBuild = build{name: "shipped", shipped: true}
 	raceBuild    = build{name: "race", flags: []string{"-race"}, env: []string{"CGO_ENABLED=1"}}
 )
 
@@ -38,25 +39,25 @@ const stripped = "-ldflags=-s -w"
 
 // testPackage is a package that has tests.
 type testPackage struct {
-	dir     string // relative to the root of the module
-	program string // the absolute path of its test program
-	tests   []test
+	dir     string   // relative to the root of the module
+	program string   // the absolute path of its test program
+	tests   []string // the test functions, fuzz targets and examples
 }
 
-// test is a test function, a fuzz target or an example.
-type test struct {
-	name    string
-	planted bool // it exists only in builds with planted bugs
+// goFlags returns the environment variable with which go compiles as the build does.
+func (b build) goFlags() string {
+	if b.shipped {
+		return "GOFLAGS=" + os.Getenv("GOFLAGS")
+	}
+	return "GOFLAGS=" + os.Getenv("GOFLAGS") + " " + os.Getenv("TEST_GOFLAGS")
 }
 
 // goTool runs a go command with the flags of the build, and returns its output.
 func (b build) goTool(ctx context.Context, verb string, args ...string) (string, error) {
 	command := exec.CommandContext(ctx, "go", slices.Concat([]string{verb, "-buildvcs=false", "-tags=e2e"}, b.flags, args)...)
-	command.Env, command.Stderr = slices.Concat(lazyCollector, os.Environ(), b.env), os.Stderr
+	command.Env = slices.Concat(lazyCollector, os.Environ(), b.env, []string{b.goFlags()})
 	command.Dir = b.source
-	if !b.shipped {
-		command.Env = append(command.Env, "GOFLAGS="+os.Getenv("GOFLAGS")+" "+os.Getenv("TEST_GOFLAGS"))
-	}
+	command.Stderr = os.Stderr
 	out, err := command.Output()
 	if err != nil {
 		return "", fmt.Errorf("go %s: %w\n%s", verb, err, out)
@@ -97,16 +98,12 @@ func (b build) list(ctx context.Context) (packages []testPackage, _ error) {
 	return packages, nil
 }
 
-var (
-	testFunction = regexp.MustCompile(`\nfunc ((?:Test|Fuzz|Example)\w*)\(`)
-	plantedTag   = regexp.MustCompile(`^//go:build .*\bplantedbugs\b`)
-)
+var testDeclaration = regexp.MustCompile(`(?m)^func ((?:Test|Fuzz|Example)\w*)\(`)
 
-func testsIn(source string) (tests []test) {
-	planted := plantedTag.MatchString(source)
-	for _, match := range testFunction.FindAllStringSubmatch(source, -1) {
+func testsIn(source string) (tests []string) {
+	for _, match := range testDeclaration.FindAllStringSubmatch(source, -1) {
 		if match[1] != "TestMain" {
-			tests = append(tests, test{match[1], planted})
+			tests = append(tests, match[1])
 		}
 	}
 	return tests

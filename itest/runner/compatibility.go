@@ -7,22 +7,16 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
-	"time"
 
 	"pstorage/itest/harness/releases"
 )
 
-// testsOf returns the stage that runs the end-to-end tests of a release, unchanged, against
-// today's binary. With names, it runs only those tests.
-func testsOf(version string, names ...string) stage {
-	// The release's packages are compiled as TestBuildReleases has cached them.
-	s := stage{name: "compat-" + version, version: version, packages: under("itest/e2e", "itest/smoke"), flags: e2e.flags, daemons: true,
-		build: build{name: version, source: filepath.Join(cacheDir, "releases", version), shipped: true}}
-	if names != nil {
-		s.name, s.budget = "quick-"+s.name, time.Minute
-		s.tests = func(t test) bool { return slices.Contains(names, t.name) }
-	}
-	return s
+// testsOf returns the stage that runs end-to-end tests of a release, unchanged, against today's
+// binary.
+func testsOf(version, name string, packages func(string) bool) stage {
+	source := filepath.Join(cacheDir, "releases", version)
+	return stage{name: name, version: version, packages: packages, flags: e2eFlags, product: &shippedBuild,
+		build: build{name: version, source: source, shipped: true}}
 }
 
 // checkOut creates the source of the stage's release. Its tests find their tools in today's cache.
@@ -58,7 +52,7 @@ func checkNames(differences []releases.Difference, packages []testPackage) (err 
 	for _, d := range differences {
 		name, _, _ := strings.Cut(d.Test, "/")
 		if d.Test != releases.API && !slices.ContainsFunc(packages, func(p testPackage) bool {
-			return p.dir == d.Package && slices.Contains(p.tests, test{name: name})
+			return p.dir == d.Package && slices.Contains(p.tests, name)
 		}) {
 			err = errors.Join(err, fmt.Errorf("%s: version %s has no %s in %s", releases.List, d.Version, name, d.Package))
 		}

@@ -38,7 +38,7 @@ func TestOnlyAListedFailureIsAllowed(t *testing.T) {
 }
 
 func TestADifferenceMustNameATestOfItsRelease(t *testing.T) {
-	packages := []testPackage{{dir: "p", tests: []test{{name: "TestA"}}}}
+	packages := []testPackage{{dir: "p", tests: []string{"TestA"}}}
 	for entry, valid := range map[[2]string]bool{{"p", "TestA/x"}: true, {"q", releases.API}: true, {"p", "TestB"}: false, {"q", "TestA"}: false} {
 		if err := checkNames(listed(entry[0], entry[1]), packages); (err == nil) != valid {
 			t.Errorf("%v: %v", entry, err)

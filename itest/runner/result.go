@@ -53,7 +53,8 @@ func parseOutput(output string, exit error) (outcomes []*outcome) {
 			continue
 		}
 		verdict, name := match[1], match[2]
-		if current = byName[name]; current == nil {
+		current = byName[name]
+		if current == nil || strings.HasPrefix(line, "\x16=== RUN") { // a repeated test has an outcome for each run
 			current = &outcome{name: name}
 			byName[name], outcomes = current, append(outcomes, current)
 		}
@@ -72,12 +73,6 @@ func parseOutput(output string, exit error) (outcomes []*outcome) {
 		return outcomes
 	}
 	return append(outcomes, program)
-}
-
-// topLevel returns the name of the test function.
-func (o *outcome) topLevel() string {
-	name, _, _ := strings.Cut(o.name, "/")
-	return name
 }
 
 // skipReason returns the last message of a skipped test.

@@ -23,6 +23,7 @@ func TestOutputIsCountedAndFailuresAreShown(t *testing.T) {
 	}{
 		"success":      {pass + "^PASS\n", nil, counts{1, 0, 0}, "ok   title"},
 		"interleaved":  {"^=== RUN   TestB\n^=== PAUSE TestB\n" + pass + fail, exit, counts{1, 1, 0}, "TestB\nwrong"},
+		"repeated":     {"^=== RUN   TestB\n" + fail + "^=== RUN   TestB\n^--- PASS: TestB (0.00s)\n", exit, counts{1, 1, 0}, "TestB\nwrong"},
 		"crash":        {pass + "^=== RUN   TestB\nnoise\npanic: test timed out\n", exit, counts{1, 1, 0}, "panic: test timed out"},
 		"failed exit":  {pass + "^PASS\nFound 1 data race(s)\n", exit, counts{1, 1, 0}, "data race"},
 		"no output":    {"", exit, counts{0, 1, 0}, "exit status 1"},
@@ -44,38 +45,32 @@ func TestOutputIsCountedAndFailuresAreShown(t *testing.T) {
 	}
 }
 
-func TestNewPackagesRunInFullExactlyOnce(t *testing.T) {
-	for _, dir := range []string{"", "new", "itest/new", "itest/simple", "itest/sim/new", "itest/model/new", "itest/e2e/new"} {
-		var jobs []job
-		for _, s := range slices.Concat(tiers["unit"], tiers["sim"], tiers["e2e"]) {
-			jobs = append(jobs, s.jobs([]testPackage{{dir: dir, tests: []test{{name: "TestNew"}}}})...)
+func TestTheLongTierRunsEachTestInFullExactlyOnce(t *testing.T) {
+	for _, dir := range []string{"", "new", "itest/new", "itest/simple", "itest/sim/new", "itest/model/new",
+		"itest/e2e", "itest/e2e/new", "itest/e2e/upgrade", "itest/harness/new"} {
+		var stages []string
+		for _, s := range tiers()["all"] {
+			runsTodaysTestsInFull := !s.short && s.version == "" && !strings.HasPrefix(s.name, "arm64")
+			if runsTodaysTestsInFull && len(s.jobs([]testPackage{{dir: dir, tests: []string{"TestNew"}}})) > 0 {
+				stages = append(stages, s.name)
+			}
 		}
-		if len(jobs) != 1 {
-			t.Errorf("package %q has the jobs %v, want one", dir, jobs)
+		if len(stages) != 1 {
+			t.Errorf("package %q is in the stages %v, want one", dir, stages)
 		}
 	}
 }
 
-// Some release tests have no other representative in CI than their own short form.
 func TestEachUnitPackageIsInOneShortStage(t *testing.T) {
 	for _, dir := range []string{"", "new", "admin/api", "cs", "cs/new", "meta", "meta/fsm", "itest/lint", "itest/new"} {
 		var stages []string
-		for _, s := range slices.Concat(tiers["short"], tiers["other"]) {
+		for _, s := range slices.Concat(short, other) {
 			if s.packages(dir) {
 				stages = append(stages, s.name)
 			}
 		}
-		if len(stages) != 1 || !slices.Contains(unit.follows, stages[0]) {
-			t.Errorf("package %q is in the stages %v, want one of %v", dir, stages, unit.follows)
-		}
-	}
-}
-
-func TestPlantedTestsAreFoundByTheirBuildTag(t *testing.T) {
-	const source = "package p\nfunc TestMain(m *testing.M) {}\nfunc TestA(t *testing.T) {}\nfunc helper() {}\nfunc FuzzB(f *testing.F) {}\n"
-	for header, planted := range map[string]bool{"": false, "//go:build plantedbugs\n\n": true} {
-		if got, want := testsIn(header+source), []test{{"TestA", planted}, {"FuzzB", planted}}; !slices.Equal(got, want) {
-			t.Errorf("with the header %q: got %v, want %v", header, got, want)
+		if len(stages) != 1 {
+			t.Errorf("package %q is in the stages %v, want one", dir, stages)
 		}
 	}
 }

@@ -2,90 +2,85 @@ package main
 
 import (
 	_ "embed"
-	"os"
 	"regexp"
 	"slices"
 	"strings"
 
-	"pstorage/itest/harness/effort"
 	"pstorage/itest/harness/releases"
 )
 
-//go:embed release-tests.txt
-var releaseList string
+//go:embed ci-tests.txt
+var ciList string
 
-// A releaseTest is a test or subtest that is too slow for CI.
-type releaseTest struct {
-	dir, name string
-	// representative is the test that CI runs in its place, as NAME or DIRECTORY:NAME, or itself.
-	representative string
-}
+// A selection has the names of tests and subtests, by their package.
+type selection map[string][]string
 
-// itself is the representative of a test that stays in the short tier, at a smaller size.
-const itself = "short"
+func listedForCI(*runner) (selection, error) { return parseSelection(ciList), nil }
 
-func parseReleaseTests(list string) (tests []releaseTest) {
+func parseSelection(list string) selection {
+	tests := selection{}
 	var dir string
 	for line := range strings.Lines(list) {
 		line, _, _ = strings.Cut(line, "#")
-		switch fields := strings.Fields(line); {
-		case len(fields) == 0:
-		case !strings.HasPrefix(fields[0], "Test"):
-			dir = fields[0]
-		default:
-			tests = append(tests, releaseTest{dir, fields[0], strings.Join(fields[1:], " ")})
+		name := strings.TrimSpace(line)
+		if strings.HasPrefix(name, "Test") {
+			tests[dir] = append(tests[dir], name)
+		} else if name != "" {
+			dir = name
 		}
 	}
 	return tests
 }
 
 // narrow leaves those tests in a job that the stage has to run, and reports whether any remain.
-func (r *runner) narrow(s stage, j job) (job, bool) {
-	if s.version != "" { // releaseList names only today's tests
-		for _, d := range releases.Differences(s.version) {
-			if d.Hangs() && d.Package == j.dir {
-				j.skip = append(j.skip, d.Test)
-			}
-		}
-		return j, true
+// A nil selection has all tests. done lists those that an earlier run has passed.
+func (s stage) narrow(j job, selected selection, done []string) (job, bool) {
+	wanted := j.tests
+	if selected != nil {
+		wanted = selected[j.dir]
 	}
-	var slow []string
-	for _, t := range parseReleaseTests(releaseList) {
-		if s.slow || t.representative == itself && s.short {
-			continue
-		}
-		if t.dir == j.dir && (j.only == "" || strings.HasPrefix(t.name+"/", j.only+"/")) {
-			slow = append(slow, t.name)
-		}
+	if j.only != "" {
+		wanted = slices.DeleteFunc(slices.Clone(wanted), func(name string) bool { return topLevel(name) != j.only })
 	}
-	if s.release {
-		j.run = slow
-		return j, len(slow) > 0
+	if selected != nil || j.only != "" {
+		j.run = wanted
 	}
-	j.skip = slow
-	if r.rest {
-		for _, earlier := range s.follows {
-			log, _ := os.ReadFile(j.logFile(earlier)) // without one, all tests run
-			j.skip = append(j.skip, completed(string(log))...)
-		}
-	}
-	return j, slices.ContainsFunc(j.tests, func(t test) bool {
-		return (j.only == "" || j.only == t.name) && !slices.Contains(j.skip, t.name)
-	})
+	j.skip = slices.Concat(done, s.omitted(j))
+	return j, slices.ContainsFunc(wanted, func(name string) bool { return !slices.Contains(j.skip, topLevel(name)) })
 }
 
-// completed returns the tests of a log that have passed with all of their subtests, at full size.
-func completed(log string) (names []string) {
-	partial := map[string]bool{}
-	for _, o := range parseOutput(log, nil) {
-		if o.name == o.topLevel() {
-			names = append(names, o.name)
-		}
-		if o.verdict != passed || strings.Contains(strings.Join(o.output, ""), effort.ScaledDown) {
-			partial[o.topLevel()] = true
+// omitted returns the tests of a job that never run in this stage.
+func (s stage) omitted(j job) (names []string) {
+	for _, name := range j.tests {
+		if s.omits != nil && s.omits(name) {
+			names = append(names, name)
 		}
 	}
-	return slices.DeleteFunc(names, func(name string) bool { return partial[name] })
+	for _, d := range releases.Differences(s.version) {
+		if d.Hangs() && d.Package == j.dir {
+			names = append(names, d.Test)
+		}
+	}
+	return names
+}
+
+// completed returns the tests of a log whose last run has passed with all of its subtests.
+func completed(log string) (names []string) {
+	for _, o := range parseOutput(log, nil) {
+		test := topLevel(o.name)
+		if o.verdict != passed {
+			names = slices.DeleteFunc(names, func(name string) bool { return name == test })
+		} else if o.name == test {
+			names = append(names, test)
+		}
+	}
+	return names
+}
+
+// topLevel returns the name of the function of a test or subtest.
+func topLevel(name string) string {
+	function, _, _ := strings.Cut(name, "/")
+	return function
 }
 
 // pattern returns the value of -test.run or -test.skip that matches the named tests and subtests.

@@ -1,15 +1,12 @@
 package main
 
 import (
-	"cmp"
 	"os"
 	"path/filepath"
 	"slices"
 	"strings"
 	"testing"
 	"time"
-
-	"pstorage/itest/harness/effort"
 )
 
 // passes returns the output of a test that passes, with its messages and subtests.
@@ -17,15 +14,20 @@ func passes(name, elapsed string, inner ...string) string {
 	return "\x16=== RUN   " + name + "\n" + strings.Join(inner, "") + "\x16--- PASS: " + name + " (" + elapsed + ")\n"
 }
 
-func TestOnlyTestsThatPassedAtFullSizeAreNotRepeated(t *testing.T) {
-	scaled := "    a_test.go:1: " + effort.ScaledDown + "\n"
-	log := passes("TestWhole", "0s", passes("TestWhole/a", "0s")) +
-		passes("TestScaled", "0s", scaled) +
-		passes("TestScaledPart", "0s", passes("TestScaledPart/a", "0s", scaled)) +
+func TestAResumedRunRepeatsWhatHasNotPassed(t *testing.T) {
+	first := passes("TestWhole", "0s", passes("TestWhole/a", "0s")) +
 		passes("TestSkippedPart", "0s", "\x16=== RUN   TestSkippedPart/a\n\x16--- SKIP: TestSkippedPart/a (0s)\n") +
-		"\x16=== RUN   TestFailed\n\x16--- FAIL: TestFailed (0s)\n\x16=== RUN   TestCrashed\n"
-	if got, want := completed(log), []string{"TestWhole"}; !slices.Equal(got, want) {
-		t.Errorf("got %v, want %v", got, want)
+		fails("TestFixed", fails("TestFixed/a")) + fails("TestFailed") + "\x16=== RUN   TestCrashed\n"
+	second := passes("TestFixed", "0s", passes("TestFixed/a", "0s")) + fails("TestFailed")
+	done := completed(first + second)
+	if want := []string{"TestWhole", "TestFixed"}; !slices.Equal(done, want) {
+		t.Fatalf("got %v, want %v", done, want)
+	}
+	for test, repeated := range map[string]bool{"TestWhole": false, "TestCrashed": true, "TestNew": true} {
+		j := job{testPackage: testPackage{tests: []string{"TestFixed", test}}}
+		if _, some := (stage{}).narrow(j, nil, done); some != repeated {
+			t.Errorf("%s is repeated: %v", test, some)
+		}
 	}
 }
 
@@ -35,44 +37,30 @@ func TestPatternsMatchWholeNames(t *testing.T) {
 	}
 }
 
-func TestEachReleaseTestExistsAndHasARepresentativeInCI(t *testing.T) {
-	tests := parseReleaseTests(releaseList)
-	exists := func(dir, name string) bool {
+func TestEachListedTestRunsInOneStageOfCI(t *testing.T) {
+	listed := parseSelection(ciList)
+	for dir, names := range listed {
+		p := testPackage{dir: dir}
 		files, _ := filepath.Glob(filepath.Join("../..", dir, "*_test.go"))
-		name, _, _ = strings.Cut(name, "/")
-		return slices.ContainsFunc(files, func(file string) bool {
+		for _, file := range files {
 			source, _ := os.ReadFile(file)
-			return strings.Contains(string(source), "\nfunc "+name+"(")
-		})
-	}
-	for _, moved := range tests {
-		if moved.representative == itself && exists(moved.dir, moved.name) {
-			continue
+			p.tests = append(p.tests, testsIn(string(source))...)
 		}
-		dir, name, elsewhere := strings.Cut(moved.representative, ":")
-		if !elsewhere {
-			dir, name = moved.dir, cmp.Or(dir, "its representative")
-		}
-		inCI := !slices.ContainsFunc(tests, func(o releaseTest) bool { return o.dir == dir && strings.HasPrefix(name+"/", o.name+"/") })
-		if !exists(moved.dir, moved.name) || !exists(dir, name) || !inCI {
-			t.Errorf("%s: %s or %s does not exist, or CI runs neither", moved.dir, moved.name, name)
-		}
-	}
-}
-
-func TestAReleaseTestRunsOnlyInTheReleaseTier(t *testing.T) {
-	for _, moved := range parseReleaseTests(releaseList) {
-		name, _, _ := strings.Cut(moved.name, "/")
-		var ranIn []string
-		for _, s := range slices.Concat(tiers["unit"], tiers["sim"], tiers["e2e"], tiers["release"]) {
-			for _, j := range s.jobs([]testPackage{{dir: moved.dir, tests: []test{{name: name}}}}) {
-				if j, some := new(runner).narrow(s, j); some && s.version == "" && !slices.Contains(j.skip, moved.name) {
-					ranIn = append(ranIn, s.name)
+		runs := map[string]int{}
+		for _, s := range ci {
+			for _, j := range s.jobs([]testPackage{p}) {
+				j, _ := s.narrow(j, listed, nil)
+				for _, name := range j.run {
+					if s.selection != nil && !slices.Contains(j.skip, name) {
+						runs[name]++
+					}
 				}
 			}
 		}
-		if len(ranIn) != 1 || !strings.HasPrefix(ranIn[0], "release-") {
-			t.Errorf("%s %s runs in %v", moved.dir, moved.name, ranIn)
+		for _, name := range names {
+			if !slices.Contains(p.tests, topLevel(name)) || runs[name] != 1 {
+				t.Errorf("%s: %s does not exist, or runs %d times", dir, name, runs[name])
+			}
 		}
 	}
 }

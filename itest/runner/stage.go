@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -46,9 +47,9 @@ func (s stage) jobs(packages []testPackage) (jobs []job) {
 		case s.tests == nil:
 			jobs = append(jobs, job{testPackage: p})
 		default:
-			for _, t := range p.tests {
-				if s.tests(t) {
-					jobs = append(jobs, job{testPackage: p, only: t.name, run: []string{t.name}})
+			for _, name := range p.tests {
+				if s.tests(name) {
+					jobs = append(jobs, job{testPackage: p, only: name})
 				}
 			}
 		}
@@ -57,26 +58,40 @@ func (s stage) jobs(packages []testPackage) (jobs []job) {
 	return jobs
 }
 
+// plan returns the jobs of a stage that this run has to do.
+func (r *runner) plan(ctx context.Context, s stage) (jobs []job, _ error) {
+	packages, err := s.build.list(ctx)
+	if err != nil {
+		return nil, err
+	}
+	if err := checkNames(releases.Differences(s.version), packages); err != nil {
+		return nil, err
+	}
+	var selected selection
+	if s.selection != nil {
+		if selected, err = s.selection(r); err != nil {
+			return nil, err
+		}
+	}
+	for _, j := range s.jobs(packages) {
+		log, _ := os.ReadFile(j.logFile(s.name)) // only a resumed run has one
+		j, some := s.narrow(j, selected, completed(string(log)))
+		if some && r.packages.MatchString(j.dir) {
+			jobs = append(jobs, j)
+		}
+	}
+	return jobs, nil
+}
+
 func (r *runner) runStage(ctx context.Context, s stage) error {
 	start := time.Now()
 	if s.version != "" {
 		defer os.RemoveAll(s.build.source)
-		if err := s.checkOut(); errors.Is(err, releases.ErrNoHistory) && s.tests != nil { // only a quick part may be skipped
-			fmt.Printf("== %s: skipped: %v\n", s.name, err)
-			r.total.skipped++
-			return nil
-		} else if err != nil {
+		if err := s.checkOut(); err != nil {
 			return err
 		}
 	}
-	packages, err := s.build.list(ctx)
-	err = cmp.Or(err, checkNames(releases.Differences(s.version), packages))
-	var jobs []job
-	for _, j := range s.jobs(packages) {
-		if j, some := r.narrow(s, j); some && r.packages.MatchString(j.dir) {
-			jobs = append(jobs, j)
-		}
-	}
+	jobs, err := r.plan(ctx, s)
 	if err != nil || len(jobs) == 0 {
 		return err
 	}
@@ -122,28 +137,33 @@ func (j job) logFile(stage string) string {
 	return filepath.Join(logDir(stage), strings.NewReplacer("/", "-", " ", "-").Replace(j.String())+".log")
 }
 
-// prepare compiles what the jobs need and deletes their old logs. It returns their environment.
+// prepare compiles what the jobs need, and returns their environment.
 func (s stage) prepare(ctx context.Context, jobs []job) ([]string, error) {
-	if err := errors.Join(os.RemoveAll(logDir(s.name)), os.MkdirAll(logDir(s.name), 0o755), s.build.compile(ctx, jobs)); err != nil {
+	if err := errors.Join(os.MkdirAll(logDir(s.name), 0o755), s.build.compile(ctx, jobs)); err != nil {
 		return nil, err
 	}
 	// Property tests get a fixed seed, and the race detector does not sleep for a second at exit.
-	env := append([]string{"RAPID_SEED=1", "GORACE=atexit_sleep_ms=0"}, os.Environ()...)
+	env := slices.Concat([]string{"RAPID_SEED=1", "GORACE=atexit_sleep_ms=0"}, s.env, os.Environ())
 	if s.slow {
 		env = append(env, effort.SlowVariable+"=1")
 	}
-	if !s.daemons {
+	if s.product == nil {
 		return slices.Concat(lazyCollector, env), nil
 	}
-	program, err := build{shipped: !s.short}.compileProduct(ctx)
-	if s.product != nil && err == nil {
+	native := *s.product
+	if s.product.emulator != "" {
+		native = shippedBuild
+	}
+	program, err := native.compileProduct(ctx)
+	if s.product.emulator != "" && err == nil {
 		env = append(env, "PSTORAGE_TEST_NATIVE_PROGRAM="+program)
 		program, err = s.product.emulateProduct(ctx)
 	}
 	if s.version != "" {
 		env = append(env, installing(program))
 	}
-	return append(env, "PSTORAGE_TEST_PROGRAM="+program), err
+	// A test that builds a release then finds the dependencies in the cache.
+	return append(env, "PSTORAGE_TEST_PROGRAM="+program, native.goFlags()), err
 }
 
 // runJobs runs one job per processor at a time, and prints each result.
@@ -185,11 +205,15 @@ func (r *runner) runJobs(ctx context.Context, s stage, jobs []job, env []string,
 
 // runJob returns an error only if it cannot tell how the tests ended.
 func (s stage) runJob(ctx context.Context, j job, env []string) (result, error) {
-	log, err := os.Create(j.logFile(s.name))
+	log, err := os.OpenFile(j.logFile(s.name), os.O_WRONLY|os.O_CREATE, 0o644)
 	if err != nil {
 		return result{}, err
 	}
 	defer log.Close()
+	resumedAt, err := log.Seek(0, io.SeekEnd)
+	if err != nil {
+		return result{}, err
+	}
 	args := []string{"-test.v=test2json", "-test.paniconexit0", "-test.count=1", fmt.Sprint("-test.timeout=", jobTimeout), fmt.Sprint("-test.short=", s.short)}
 	args = append(args, "-test.run="+pattern(j.run), "-test.skip="+pattern(j.skip))
 	command := s.build.command(ctx, j.program, append(args, s.flags...)...)
@@ -198,5 +222,8 @@ func (s stage) runJob(ctx context.Context, j job, env []string) (result, error) 
 	start := time.Now()
 	exit := command.Run()
 	output, err := os.ReadFile(log.Name())
-	return result{parseOutput(string(output), exit), since(start)}, cmp.Or(ctx.Err(), err)
+	if err != nil {
+		return result{}, err
+	}
+	return result{parseOutput(string(output[resumedAt:]), exit), since(start)}, ctx.Err()
 }

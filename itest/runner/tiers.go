@@ -4,6 +4,8 @@ import (
 	"slices"
 	"strings"
 	"time"
+
+	"pstorage/itest/harness/releases"
 )
 
 // A stage is a set of tests that may share the machine.
@@ -11,82 +13,124 @@ type stage struct {
 	name     string
 	packages func(dir string) bool
 	// tests selects tests, each of which gets its own process. If it is nil, each package has one.
-	tests func(test) bool
-	build build
-	flags []string // for the test programs
+	tests func(name string) bool
+	// omits selects the tests that the process of a package leaves out.
+	omits func(name string) bool
+	// selection narrows the stage to some of its tests. If it is nil, all of them run.
+	selection func(*runner) (selection, error)
+	build     build
+	flags     []string // for the test programs
 	// short stages pass -test.short, and keep their files in memory if possible.
 	short bool
-	// slow stages are short ones that also run the slow tests, even those of the release tier.
+	// slow stages are short ones that also run the slow tests.
 	slow bool
 	// onlyGo stages have no program but go in their PATH, as on a new machine.
 	onlyGo bool
-	// daemons is set if the tests start the pstorage binary.
-	daemons bool
-	// product is the build of that binary, if it is for another processor.
+	// product is the build of the pstorage binary, if the tests start it.
 	product *build
-	// follows lists the short stages that run the same tests, or some of them.
-	follows []string
-	// release stages run the tests that all others leave out.
-	release bool
 	// version is the release whose tests the stage runs in place of today's.
 	version string
-	// budget is how long the tests may take on two 2 GHz cores, without compiling, for CI to end
-	// within 40 minutes.
+	// env has the defaults of further environment variables.
+	env []string
+	// budget is how long the tests may take on two cores, without compiling, for CI to end in time.
 	budget time.Duration
 }
 
 var (
 	// With two processors, a simulation spends a third of its time waking threads.
 	oneProcessor = []string{"-test.cpu=1"}
-	// In Go 1.26, the race detector crashes when two processors fire timers of one synctest bubble at
-	// once. With one processor it still sees unsynchronized accesses.
+	// The race detector can crash when two processors fire timers of one synctest bubble at once.
+	// With one processor it still sees unsynchronized accesses.
 	raceFlags = []string{"-test.cpu=1", "-test.parallel=4"}
+	e2eFlags  = []string{"-test.parallel=3"}
+	// patient lets a test run many seeds, or many times.
+	patient = []string{"-test.timeout=2h"}
 )
 
+// The tiers of CI. They compile the product only twice: for tests, and for the race detector.
 var (
-	unit        = stage{name: "unit", packages: isUnit, follows: []string{"short-core", "short-other"}, budget: 7 * time.Minute}
-	sim         = stage{name: "sim", packages: isSimulation, tests: everyTest, flags: oneProcessor, follows: []string{"short-sim"}, budget: 5 * time.Minute}
-	plantedBugs = stage{name: "planted-bugs", packages: not(under("itest/model")), tests: plantsBugs, build: plantedBuild,
-		flags: oneProcessor, budget: 30 * time.Second}
-	e2ePrograms = stage{name: "e2e-programs", packages: isEndToEnd, tests: buildsProgram, daemons: true}
-	e2e         = stage{name: "e2e", packages: isEndToEnd, flags: []string{"-test.parallel=3"}, daemons: true,
-		follows: []string{"smoke"}, budget: 11 * time.Minute}
+	short = []stage{
+		{name: "short-core", packages: isCore, short: true, onlyGo: true, budget: 100 * time.Second},
+		{name: "short-sim", packages: under("itest/sim"), tests: everyTest, flags: oneProcessor,
+			short: true, onlyGo: true, budget: 30 * time.Second},
+		{name: "smoke", packages: under("itest/smoke"), short: true, onlyGo: true, product: &testBuild},
+	}
+	other = []stage{{name: "short-other", packages: isOther, short: true, onlyGo: true, budget: 2 * time.Minute}}
+	ci    = []stage{
+		{name: "ci-race", packages: isDataPath, build: raceBuild, flags: raceFlags, short: true, budget: 2 * time.Minute},
+		{name: "ci-sim", packages: not(isEndToEnd), tests: everyTest, selection: listedForCI, flags: oneProcessor,
+			env: []string{"SEEDS=1"}, budget: 90 * time.Second},
+		{name: "ci-programs", packages: isEndToEnd, tests: buildsProgram, selection: listedForCI, product: &testBuild},
+		{name: "ci-e2e", packages: isEndToEnd, omits: buildsProgram, selection: listedForCI, flags: e2eFlags,
+			product: &testBuild, budget: 4 * time.Minute},
+	}
 )
 
-// quickCompat is what CI runs of the tests of 0.4: the examples of its manual, and the commands
-// whose output and exit codes scripts depend on.
-var quickCompat = testsOf("0.4", "TestTheManualsExamplesWork", "TestBadInputIsAUsageErrorThatSaysWhy", "TestClusterOutOfReachHasItsOwnExitCode",
-	"TestIncrementsGoOnAfterASwitch", "TestAVolumeSwitchedToASnapshotIsWhatItWas", "TestAnExistingVolumeIsALUNForAWhile",
-	"TestExportsDecideWhoGetsWhat", "TestFrontEndsServeDisksInACluster")
-
-var tiers = map[string][]stage{
-	"short": {
-		{name: "short-core", packages: isCore, short: true, onlyGo: true, budget: 60 * time.Second},
-		{name: "short-sim", packages: under("itest/sim"), tests: everyTest, flags: oneProcessor, short: true, onlyGo: true, budget: 30 * time.Second},
-		{name: "smoke", packages: under("itest/smoke"), short: true, onlyGo: true, daemons: true},
-	},
-	"other":    {{name: "short-other", packages: isOther, short: true, onlyGo: true, budget: 100 * time.Second}},
-	"unit":     {unit},
-	"sim":      {sim, plantedBugs},
-	"e2e":      {e2ePrograms, e2e, quickCompat},
-	"race":     {{name: "race", packages: isConcurrent, build: raceBuild, flags: raceFlags, short: true, budget: 4 * time.Minute}},
-	"race-all": {{name: "race-all", packages: not(under("itest")), build: raceBuild, flags: raceFlags, short: true, slow: true}},
-	"release": append([]stage{unit.forRelease(), sim.forRelease(), plantedBugs.forRelease(), e2ePrograms, e2e.forRelease(),
-		testsOf("0.4"), testsOf("0.5")}, arm64...),
-	"arm64":      arm64,
-	"compat-0.4": {e2ePrograms, testsOf("0.4")},
-	"compat-0.5": {e2ePrograms, testsOf("0.5")},
+// A part is a tier that belongs to the long one, and takes less than 30 minutes.
+type part struct {
+	name   string
+	stages []stage
 }
 
-func (s stage) forRelease() stage {
-	s.name, s.release, s.follows, s.budget = "release-"+s.name, true, nil, 0
-	return s
+// parts has every test at full size, and the end-to-end tests with the binary as it is shipped.
+var parts = []part{
+	{"unit", []stage{{name: "unit", packages: isUnit}}},
+	{"race", []stage{{name: "race", packages: isConcurrent, build: raceBuild, flags: raceFlags, short: true}}},
+	{"sim", []stage{{name: "sim", packages: under("itest/sim"), tests: everyTest, flags: oneProcessor}}},
+	{"model", []stage{{name: "model", packages: under("itest/model"), tests: everyTest, flags: oneProcessor}}},
+	{"e2e", endToEnd("e2e", isMainSuite)},
+	{"e2e-suites", endToEnd("e2e-suites", isFurtherSuite)},
+	{"upgrade", endToEnd("upgrade", isUpgrade)},
+	{"compat", []stage{
+		{name: "apidiff", packages: isUpgrade, tests: comparesAPI, product: &shippedBuild},
+		testsOf(releases.Previous, "compat", isMainSuite),
+	}},
+	{"compat-suites", []stage{testsOf(releases.Previous, "compat-suites", isFurtherSuite)}},
+	{"arm64", arm64},
+}
+
+// changed repeats the new and changed tests of a branch, to find flaky ones.
+var changed = []stage{
+	{name: "changed-unit", packages: isUnit, selection: changedTests, flags: append(patient, "-test.count=20")},
+	{name: "changed-sim", packages: isSimulation, tests: everyTest, selection: changedTests,
+		flags: slices.Concat(patient, oneProcessor, []string{"-test.count=5"})},
+	{name: "changed-e2e", packages: isEndToEnd, selection: changedTests, product: &testBuild,
+		flags: slices.Concat(patient, e2eFlags, []string{"-test.count=5"})},
+}
+
+// tiers returns the stages of each tier.
+func tiers() map[string][]stage {
+	all := map[string][]stage{
+		"short":   short,
+		"other":   other,
+		"ci":      ci,
+		"changed": changed,
+		"seeds": {{name: "seeds", packages: not(isEndToEnd), tests: everyTest, selection: listedForCI,
+			flags: slices.Concat(patient, oneProcessor)}},
+		"race-all": {{name: "race-all", packages: not(under("itest")), build: raceBuild, flags: raceFlags, short: true, slow: true}},
+	}
+	for _, p := range parts {
+		all[p.name] = p.stages
+		all["all"] = append(all["all"], p.stages...)
+	}
+	return all
+}
+
+// endToEnd returns the stages that first compile what some end-to-end tests run, and then run them.
+func endToEnd(name string, packages func(string) bool) []stage {
+	runsElsewhere := func(test string) bool { return buildsProgram(test) || comparesAPI(test) }
+	return []stage{
+		{name: name + "-programs", packages: packages, tests: buildsProgram, product: &shippedBuild},
+		{name: name, packages: packages, omits: runsElsewhere, flags: e2eFlags, product: &shippedBuild},
+	}
 }
 
 var (
 	isSimulation = under("itest/sim", "itest/model")
 	isEndToEnd   = under("itest/e2e", "itest/harness", "itest/smoke")
-	isConcurrent = under("blockstore", "cs", "ha", "meta/leader", "meta/chunks/sessions", "meta/internal", "target")
+	isUpgrade    = under("itest/e2e/upgrade")
+	isDataPath   = under("blockstore", "cs", "target")
+	isConcurrent = under("blockstore", "cs", "target", "ha", "meta/leader", "meta/chunks/sessions", "meta/internal")
 	// isCore selects the packages that store and serve data, and the linter. Compiling and linking the
 	// tests of all others would almost double the time of a first make test.
 	isCore = under("blockstore", "cs", "meta/chunks", "meta/fsm", "meta/leader", "meta/raft", "meta/snapshots", "ploop", "target", "itest/lint")
@@ -97,15 +141,16 @@ func isUnit(dir string) bool { return !isSimulation(dir) && !isEndToEnd(dir) }
 
 func isOther(dir string) bool { return isUnit(dir) && !isCore(dir) }
 
-func everyTest(test) bool { return true }
+func isMainSuite(dir string) bool { return dir == "itest/e2e" || dir == "itest/smoke" }
 
-// plantsBugs also selects the untagged tests that check more in a build with planted bugs.
-func plantsBugs(t test) bool {
-	return t.planted || t.name == "TestEachRuleIsNeeded" || t.name == "TestEachRuleHasAName"
-}
+func isFurtherSuite(dir string) bool { return isEndToEnd(dir) && !isMainSuite(dir) && !isUpgrade(dir) }
 
-// buildsProgram selects the tests that compile what other tests run, such as old releases.
-func buildsProgram(t test) bool { return strings.HasPrefix(t.name, "TestBuild") }
+func everyTest(string) bool { return true }
+
+// buildsProgram selects the tests that compile what other tests run, such as an old release.
+func buildsProgram(test string) bool { return strings.HasPrefix(test, "TestBuild") }
+
+func comparesAPI(test string) bool { return test == "TestTheLibraryIsCompatibleWithTheRelease" }
 
 func under(roots ...string) func(string) bool {
 	return func(dir string) bool {

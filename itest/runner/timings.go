@@ -21,7 +21,7 @@ type timings map[string]time.Duration
 func (t timings) add(dir string, r result) {
 	subtests := map[string]time.Duration{}
 	for _, o := range r.outcomes {
-		key := dir + " " + o.topLevel()
+		key := dir + " " + topLevel(o.name)
 		if strings.Count(o.name, "/") == 1 {
 			subtests[key] += o.elapsed
 		}
@@ -38,7 +38,7 @@ func (t timings) print(w io.Writer, s stage, elapsed time.Duration) {
 		fmt.Fprintf(w, "%8.1fs  %s\n", t[name].Seconds(), name)
 	}
 	if s.budget > 0 && elapsed > s.budget {
-		fmt.Fprintf(w, "== %s: OVER BUDGET: the tests took %v instead of %v. Speed them up, or list some in itest/runner/release-tests.txt.\n",
+		fmt.Fprintf(w, "== %s: OVER BUDGET: the tests took %v instead of %v. Speed them up, or leave some to the long tier.\n",
 			s.name, elapsed.Round(time.Second), s.budget)
 	}
 }

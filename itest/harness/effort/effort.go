@@ -1,8 +1,7 @@
 // Package effort scales tests down for short runs (go test -short).
 //
 // Short runs serve "make test", which must be quick, and the race detector, which makes a test many
-// times as expensive and finds a race in the first seeds. CI repeats at full size the tests that
-// "make test" has skipped or scaled down.
+// times as expensive and finds a race in the first seeds. The long tier runs all tests at full size.
 package effort
 
 import (
@@ -12,18 +11,14 @@ import (
 	"time"
 )
 
-// ScaledDown is the message by which the runner recognizes a test that it has to repeat.
-const ScaledDown = "scaled down for a short run"
-
 // SlowVariable is the environment variable that makes a short run include the Slow tests.
 const SlowVariable = "PSTORAGE_TEST_SLOW"
 
-// Short reports whether the test has to scale itself down. Unlike testing.Short, it has CI repeat
-// the test at full size.
+// Short reports whether the test has to scale itself down. It notes that in the test's log.
 func Short(t testing.TB) bool {
 	t.Helper()
 	if testing.Short() {
-		t.Log(ScaledDown)
+		t.Log("scaled down for a short run")
 	}
 	return testing.Short()
 }
@@ -65,7 +60,7 @@ func Slow(t testing.TB) {
 }
 
 // Tools skips a test unless the programs are in PATH. The short tier has none of them, and the
-// other tiers of CI count such a skip as a failure.
+// other tiers count such a skip as a failure.
 func Tools(t testing.TB, programs ...string) {
 	t.Helper()
 	for _, program := range programs {
