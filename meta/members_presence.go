@@ -11,7 +11,9 @@ import (
 	"time"
 
 	"github.com/hashicorp/raft"
+	"google.golang.org/grpc/status"
 
+	"pstorage/internal/release"
 	"pstorage/internal/smallfile"
 	"pstorage/meta/client"
 	"pstorage/meta/fsm"
@@ -104,6 +106,8 @@ func (s *Server) present(ctx context.Context, c *client.Client) {
 	s.key.offer(in)
 	reply, err := c.PresentMds(position.Report(ctx, s.prover.Claim), in)
 	switch {
+	case errors.Is(err, release.ErrTooOld): // if this server were elected, it would cut off the whole cluster
+		s.breakDown(errors.New(status.Convert(err).Message()))
 	case err != nil:
 		s.log.Debug("leader is not responding", "error", err)
 	case reply.Removed:

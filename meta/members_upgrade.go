@@ -2,7 +2,9 @@ package meta
 
 import (
 	"cmp"
+	"context"
 
+	"pstorage/internal/release"
 	"pstorage/meta/fsm"
 	"pstorage/meta/fsm/fsmpb"
 )
@@ -14,6 +16,36 @@ func (s *Server) level() uint64 { return cmp.Or(s.config.Level, fsm.Level) }
 func (s *Server) prepare(m *fsm.Machine) {
 	m.LeaveOut(s.config.LeftOut)
 	m.Know(s.level())
+}
+
+// leaveOldLevels raises the level of a cluster that an older release has left, so that the leader
+// can use all commands of release.OldestLevel. It does not wait for members that are down, because
+// they can return only with a version that knows the level.
+func (t *term) leaveOldLevels(ctx context.Context) error {
+	var commands []*fsmpb.Command
+	err := t.View(func(v *fsm.View) error {
+		if v.Level() >= release.OldestLevel {
+			return nil
+		}
+		for _, m := range v.MetadataServers() {
+			if m.Level < release.OldestLevel {
+				set := &fsmpb.SetMember{Id: m.Id, Address: m.Address, ClientAddress: m.ClientAddress, Version: m.Version, Level: release.OldestLevel}
+				commands = append(commands, &fsmpb.Command{Command: &fsmpb.Command_SetMember{SetMember: set}})
+			}
+		}
+		commands = append(commands, raiseLevel(release.OldestLevel))
+		return nil
+	})
+	for _, c := range commands {
+		if err == nil {
+			_, err = t.Propose(ctx, c)
+		}
+	}
+	return err
+}
+
+func raiseLevel(level uint64) *fsmpb.Command {
+	return &fsmpb.Command{Command: &fsmpb.Command_RaiseLevel{RaiseLevel: &fsmpb.RaiseLevel{Level: level}}}
 }
 
 // raise raises the cluster's level to the highest one that all metadata servers know, this one
@@ -28,7 +60,7 @@ func (m *membership) raise() {
 	if err != nil || goal <= have {
 		return
 	}
-	if _, err := m.t.Propose(m.alive, &fsmpb.Command{Command: &fsmpb.Command_RaiseLevel{RaiseLevel: &fsmpb.RaiseLevel{Level: goal}}}); err != nil {
+	if _, err := m.t.Propose(m.alive, raiseLevel(goal)); err != nil {
 		m.t.log.Warn("cannot raise the metadata level", "level", goal, "error", err)
 		return
 	}

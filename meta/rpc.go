@@ -48,8 +48,9 @@ func (s *Server) serve() {
 		grpc.StaticStreamWindowSize(receiveWindow), grpc.StaticConnWindowSize(receiveWindow),
 		grpc.KeepaliveParams(keepalive.ServerParameters{Time: keepaliveInterval, Timeout: keepaliveTimeout}),
 		grpc.KeepaliveEnforcementPolicy(keepalive.EnforcementPolicy{MinTime: keepaliveLeast, PermitWithoutStream: true}),
-		grpc.ChainUnaryInterceptor(s.measure, s.contain, s.authorize, s.checkClusterUnary, s.deduplicate, s.admitTenant, s.record),
-		grpc.ChainStreamInterceptor(s.containStream, s.authorizeStream, s.checkClusterStream),
+		grpc.ChainUnaryInterceptor(s.measure, s.contain, s.authorize, s.checkClusterUnary, s.checkVersionUnary,
+			s.deduplicate, s.admitTenant, s.record),
+		grpc.ChainStreamInterceptor(s.containStream, s.authorizeStream, s.checkClusterStream, s.checkVersionStream),
 	)
 	s.registerServices()
 	joining := &join.Service{Cluster: &admission{s}, Node: s.protection.endpoint.Node, Log: s.log, Refused: s.refused}

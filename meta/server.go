@@ -34,7 +34,7 @@ import (
 )
 
 // Version is what a server tells others if its Config has none.
-const Version = "0.1"
+const Version = "unknown"
 
 const (
 	// closeTimeout is how long Close waits for Raft and the stores of a server that has failed.
@@ -112,6 +112,7 @@ type Server struct {
 	protection      *protection
 	unauthenticated unauthenticated
 	copies          copiedNodes
+	oldPrograms     oldPrograms
 	refusals        transport.Refusals
 	judged          chan struct{} // judge has ended
 

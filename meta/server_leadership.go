@@ -56,6 +56,7 @@ func (s leadership) Begin(ctx context.Context, elected *consensus.Term) error {
 	l.Watch(t.members.votingConditions(t.members.fullDisks))
 	l.Watch(t.members.unequalReceivers)
 	l.Watch(t.copies.conditions)
+	l.Watch(t.oldPrograms.conditions)
 	l.Watch(t.members.authorityConditions)
 	l.Watch(func(v *fsm.View, add func(health.Condition)) {
 		if source := s.consoleHealth.Load(); source != nil {
@@ -129,6 +130,9 @@ func (s *Server) introduce(ctx context.Context, t *term) error {
 	}
 	if err == nil && !known && !removed {
 		_, err = t.Propose(ctx, &fsmpb.Command{Command: &fsmpb.Command_SetMember{SetMember: me}})
+	}
+	if err == nil {
+		err = t.leaveOldLevels(ctx)
 	}
 	if err == nil {
 		err = t.introduceKey(ctx)

@@ -36,7 +36,7 @@ func (d frozenDevice) changed(_ context.Context, since snapshot, offset, length 
 func withSnapshots(c *cluster) (v *Volumes, opened *[]*device) {
 	v, opened = newVolumes(c, c.open), new([]*device)
 	v.openSnapshot = func(ctx context.Context, path, name string) (snapshot, error) {
-		if _, err := c.OpenSnapshot(ctx, &metapb.OpenSnapshotRequest{Path: path, Name: name}); err != nil {
+		if _, err := c.OpenSnapshot(ctx, &metapb.OpenSnapshotRequest{Path: path, Name: name, KnowsMasks: true}); err != nil {
 			return nil, err
 		}
 		d := &device{Memory: block.NewMemory(1 << 20)}

@@ -8,6 +8,7 @@ import (
 
 	"pstorage/admin/views"
 	"pstorage/internal/english"
+	"pstorage/internal/release"
 	"pstorage/meta/metapb"
 	"pstorage/meta/monitoring/daemons"
 )
@@ -54,8 +55,8 @@ type Obstacle struct {
 // State is what is known about a cluster at one moment.
 type State struct {
 	Status  *metapb.StatusReply
-	Daemons []*metapb.Daemon // none if the leader is too old to list them
-	Silent  []uint64         // metadata servers that did not answer this host
+	Daemons []*metapb.Daemon
+	Silent  []uint64 // metadata servers that did not answer this host
 	// Restarting lists the hosts that have the upgrade lock or are taking it.
 	Restarting []string
 	// Volumes is needed only for decisions about chunk servers.
@@ -118,7 +119,7 @@ func (s State) hostOf(m *metapb.Mds) string {
 // Obstacles returns the reasons not to stop one daemon of any of the kinds now. What passes with
 // time holds up daemons of all kinds: a cluster that is repairing itself is left alone.
 func (s State) Obstacles(kinds ...Kind) []Obstacle {
-	all := slices.Concat(s.lock(), s.majority(), s.chunkServers(), s.replicas(), s.shards())
+	all := slices.Concat(s.lock(), s.tooOld(), s.majority(), s.chunkServers(), s.replicas(), s.shards())
 	if slices.Contains(kinds, MetadataServer) {
 		all = append(all, s.fewMetadataServers()...)
 	}
@@ -141,6 +142,21 @@ func (s State) earlier(kind Kind, version string) []Obstacle {
 		return nil
 	}
 	return passing("order", "%s must be upgraded first and does not yet run version %s on %s", order[0].Kind, version, some(hosts))
+}
+
+// tooOld reports the daemons that the new version would refuse, and so cut off from their volumes.
+func (s State) tooOld() []Obstacle {
+	var names []string
+	for _, d := range s.Daemons {
+		if d.SilentUnix == 0 && daemons.IsTooOld(d) {
+			names = append(names, fmt.Sprintf("%s on %s (%s)", d.Kind, d.Host, d.Version))
+		}
+	}
+	if len(names) == 0 {
+		return nil
+	}
+	return passing("version-too-old", "the new version would refuse what is older than %s; restart or remount these first: %s",
+		release.Oldest, some(names))
 }
 
 func (s State) lock() []Obstacle {

@@ -11,8 +11,8 @@
 // decides again, and keeps the lock until the leader has had the time to notice the restart
 // (restart.go).
 //
-// The package uses only requests that every released metadata server answers, since it runs while
-// they still have the old version.
+// The package uses only requests that the previous release answers, since it runs while the
+// metadata servers still have that version.
 //
 // There are no locks within the process. Goroutines only ask the metadata servers whether they run.
 package upgrade

@@ -46,6 +46,12 @@ var (
 		Remedy:  "upgrade or stop that targetd",
 		Event:   Event{Settles: restart, Ended: "no targetd is too old for the LUNs any longer"},
 	})
+	VersionTooOld = define(Row{
+		Code: "version-too-old", System: Serving, Severities: []Severity{Warning}, Runbook: "how-to/upgrade.md",
+		Meaning: "A daemon, mount or other client is older than version 0.6, so the cluster refuses it.",
+		Remedy:  "install the cluster's version on that host, and restart or remount the programs",
+		Event:   Event{Level: Error, Ended: "no program that is too old is running any longer"},
+	})
 	HANodeSilent = define(Row{
 		Code: "ha-node-silent", System: Serving, Severities: []Severity{Degraded}, Runbook: "troubleshooting/server-down.md",
 		Meaning: "A host does not send the heartbeats of high availability. Its resources fail over where possible.",

@@ -38,6 +38,7 @@ import (
 	"net"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"google.golang.org/grpc"
@@ -100,7 +101,8 @@ type Client struct {
 	alive    context.Context
 	end      context.CancelFunc
 
-	toldSilence sync.Once
+	toldSilence  sync.Once
+	levelChecked atomic.Bool // the leader is not too old
 
 	mu     sync.Mutex
 	list   []string // addresses to try, in order; each once, or missed would go round in a circle

@@ -45,7 +45,12 @@ func (c *Client) repeat(ctx context.Context, call func(context.Context, *grpc.Cl
 		if err != nil {
 			return err
 		}
-		leader, err := c.attempt(ctx, address, func(ctx context.Context) error { return call(ctx, conn) })
+		leader, err := c.attempt(ctx, address, func(ctx context.Context) error {
+			if err := c.checkLevel(ctx, conn); err != nil {
+				return err
+			}
+			return call(ctx, conn)
+		})
 		switch {
 		case status.Code(err) == codes.Unavailable:
 			if refused := c.refusals.refused(address); refused != nil {
@@ -123,6 +128,9 @@ func (c *Client) NewStream(ctx context.Context, desc *grpc.StreamDesc, method st
 		return nil, err
 	}
 	s, err := c.newStream(ctx, address, func(ctx context.Context) (grpc.ClientStream, error) {
+		if err := c.checkLevel(ctx, conn); err != nil {
+			return nil, err
+		}
 		return conn.NewStream(ctx, desc, method, opts...)
 	})
 	if err != nil {

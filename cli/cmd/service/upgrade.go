@@ -43,7 +43,8 @@ func UpgradeCheckCommand(env *cmdutil.Env) *cobra.Command {
 	cmd := &cobra.Command{
 		Use: "upgrade-check [--wait TIME]", Short: "Check whether a daemon can be stopped safely for an upgrade",
 		Long: `Check whether one daemon can be stopped now. This is safe if the metadata servers would keep their
-quorum, every chunk has all its replicas, and no host is restarting a daemon.
+quorum, every chunk has all its replicas, no host is restarting a daemon, and no daemon or mount is
+so old that the new version would refuse it.
 
 The command also lists the daemons whose version differs from its own, in upgrade order: metadata
 servers (the leader last), chunk servers, and then front ends.

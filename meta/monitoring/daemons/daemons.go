@@ -39,6 +39,7 @@ import (
 	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/proto"
 
+	"pstorage/internal/release"
 	"pstorage/meta/metapb"
 	"pstorage/meta/trust"
 	"pstorage/meta/trust/transport"
@@ -63,6 +64,10 @@ const (
 	Targets        = "targetd"
 	Mount          = "mount"
 )
+
+// IsTooOld reports whether a daemon is older than release.Oldest. Up to 0.3, the version names only
+// a commit.
+func IsTooOld(d *metapb.Daemon) bool { return !d.ChecksDeletion || release.IsTooOld(d.Version) }
 
 // Watcher is told of daemons that come and go. Its methods do not block.
 type Watcher interface {
