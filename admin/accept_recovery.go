@@ -5,12 +5,8 @@ import (
 	"fmt"
 	"strings"
 
-	"google.golang.org/grpc/codes"
-	"google.golang.org/grpc/status"
-
 	"pstorage/admin/views"
 	"pstorage/internal/english"
-	"pstorage/meta/fsm"
 	"pstorage/meta/metapb"
 )
 
@@ -23,9 +19,7 @@ type Acceptance struct {
 
 func callReviews[R, T any](ctx context.Context, c *Client, what string, method rpc[metapb.ReviewsClient, R, T], request R) (reply T, err error) {
 	err = c.do(ctx, what, func(ctx context.Context, conn *Conn) (err error) {
-		if reply, err = method(metapb.NewReviewsClient(conn.Client), ctx, request); status.Code(err) == codes.Unimplemented {
-			return fsm.ErrLevel
-		}
+		reply, err = method(metapb.NewReviewsClient(conn.Client), ctx, request)
 		return err
 	})
 	return reply, err

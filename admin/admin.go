@@ -127,9 +127,6 @@ func (c *Client) Call(ctx context.Context, f func(context.Context, *Conn) error)
 	if f == nil {
 		return errMissing("function")
 	}
-	if err := c.requireConditions(ctx); err != nil {
-		return err
-	}
 	conn, err := c.Conn()
 	if err != nil {
 		return err

@@ -75,7 +75,7 @@ func (c *Client) CreateAPIToken(ctx context.Context, name string, o APITokenOpti
 	if o.Directory != "" {
 		request.Directory = NamespacePath(o.Directory)
 	}
-	token, err := callAutomation(ctx, c, "API tokens", metapb.AutomationClient.CreateApiToken, request)
+	token, err := callAutomation(ctx, c, metapb.AutomationClient.CreateApiToken, request)
 	switch status.Code(err) {
 	case codes.OK:
 		c.warnOfNoQuota(ctx, o)
@@ -96,7 +96,7 @@ func randomBytes(n int) []byte {
 
 // APITokens returns the API tokens by name, including the expired ones.
 func (c *Client) APITokens(ctx context.Context) ([]views.APIToken, error) {
-	reply, err := readAutomation(ctx, c, metapb.AutomationClient.ListApiTokens, &metapb.ListApiTokensRequest{})
+	reply, err := callAutomation(ctx, c, metapb.AutomationClient.ListApiTokens, &metapb.ListApiTokensRequest{})
 	return append([]views.APIToken{}, views.Map(reply.GetTokens(), views.NewAPIToken)...), c.Explain("list API tokens", err)
 }
 
@@ -106,7 +106,7 @@ func (c *Client) RevokeAPIToken(ctx context.Context, name string) error {
 	if strings.HasPrefix(name, secretPrefix) { // the message must not quote a secret
 		return Errorf(Invalid, "specify the name of the API token, not its secret; run %q to list the names", "pstorage api-token list")
 	}
-	_, err := callAutomation(ctx, c, "API tokens", metapb.AutomationClient.RevokeApiToken, &metapb.RevokeApiTokenRequest{Name: name})
+	_, err := callAutomation(ctx, c, metapb.AutomationClient.RevokeApiToken, &metapb.RevokeApiTokenRequest{Name: name})
 	if status.Code(err) == codes.NotFound {
 		return Errorf(NotFound, "API token %s does not exist", name)
 	}
@@ -119,9 +119,9 @@ func (c *Client) VerifyAPIToken(ctx context.Context, secret string) (views.APITo
 	if !apiSecret.MatchString(secret) {
 		return views.APIToken{}, Errorf(Unauthenticated, "the API token is malformed; create one with %q", "pstorage api-token create")
 	}
-	token, err := readAutomation(ctx, c, metapb.AutomationClient.VerifyApiToken, &metapb.VerifyApiTokenRequest{Hash: hashSecret(secret)})
+	token, err := callAutomation(ctx, c, metapb.AutomationClient.VerifyApiToken, &metapb.VerifyApiTokenRequest{Hash: hashSecret(secret)})
 	switch {
-	case status.Code(err) == codes.NotFound, err == nil && token == nil:
+	case status.Code(err) == codes.NotFound:
 		return views.APIToken{}, Errorf(Unauthenticated, "the API token is unknown or was revoked")
 	case err != nil:
 		return views.APIToken{}, c.Explain("verify the API token", err)
@@ -149,26 +149,10 @@ func tokenOf(ctx context.Context) views.APIToken {
 	return token
 }
 
-// callAutomation sends a change that needs metadata level 12. It leaves the server's error to the
-// caller to explain.
-func callAutomation[R, T any](ctx context.Context, c *Client, feature string, method rpc[metapb.AutomationClient, R, T], request R) (reply T, err error) {
-	if err := c.requireProvisioning(ctx, feature); err != nil {
-		return reply, err
-	}
+// callAutomation sends a request about tokens, tasks or tenants. The caller explains the error.
+func callAutomation[R, T any](ctx context.Context, c *Client, method rpc[metapb.AutomationClient, R, T], request R) (reply T, err error) {
 	err = c.Call(ctx, func(ctx context.Context, conn *Conn) (err error) {
 		reply, err = method(metapb.NewAutomationClient(conn.Client), ctx, request)
-		return err
-	})
-	return reply, err
-}
-
-// readAutomation is callAutomation for a request that only reads. An older leader has neither
-// tokens nor tasks, so its reply is nil.
-func readAutomation[R, T any](ctx context.Context, c *Client, method rpc[metapb.AutomationClient, R, *T], request R) (reply *T, err error) {
-	err = c.Call(ctx, func(ctx context.Context, conn *Conn) (err error) {
-		if reply, err = method(metapb.NewAutomationClient(conn.Client), ctx, request); status.Code(err) == codes.Unimplemented {
-			return nil
-		}
 		return err
 	})
 	return reply, err

@@ -87,8 +87,9 @@ func (c *Client) changeAttachment(ctx context.Context, what, host string, call a
 	if err != nil {
 		return views.Attachment{}, err
 	}
-	if err := c.requireProvisioning(ctx, "attachments"); err != nil { // this also finds out quickly whether the cluster answers
-		return views.Attachment{}, err
+	// The change may wait for long, so find out first whether the cluster answers.
+	if _, err := callMeta(ctx, c, metapb.MetaClient.Members, &metapb.MembersRequest{}); err != nil {
+		return views.Attachment{}, c.Explain("contact the cluster", err)
 	}
 	conn, err := c.Conn()
 	if err != nil {
@@ -132,9 +133,6 @@ func (c *Client) Attachments(ctx context.Context, volume, host string) ([]views.
 	list := []views.Attachment{}
 	err = c.do(ctx, what, func(ctx context.Context, conn *Conn) error {
 		reply, err := metapb.NewAttachmentsClient(conn.Client).ListAttachments(ctx, in)
-		if status.Code(err) == codes.Unimplemented { // an older leader has none
-			return nil
-		}
 		list = append(list, views.Map(reply.GetAttachments(), here.attachment)...)
 		return err
 	})

@@ -9,7 +9,6 @@ import (
 	"pstorage/admin/views"
 	"pstorage/internal/english"
 	"pstorage/meta/chunks/topology"
-	"pstorage/meta/fsm"
 	"pstorage/meta/metapb"
 	"pstorage/meta/packpb"
 )
@@ -27,9 +26,6 @@ type AttributeOptions struct {
 func (c *Client) SetAttributes(ctx context.Context, name string, o AttributeOptions) (views.Volume, error) {
 	set, inherit := o.Values.Split()
 	attributes, err := c.protoAttributes(ctx, set)
-	if err == nil && len(inherit) > 0 {
-		err = c.requireLevel(ctx, fsm.InheritLevel, "the value inherit")
-	}
 	if err != nil {
 		return views.Volume{}, err
 	}

@@ -47,9 +47,6 @@ func (c *Client) CreateBackups(ctx context.Context, r *Repository, names []strin
 	if r == nil {
 		return nil, errMissing("repository")
 	}
-	if err := c.requireProvisioning(ctx, "backups"); err != nil {
-		return nil, err
-	}
 	selection, err := c.selectBackups(ctx, names, o)
 	if err != nil {
 		return nil, err

@@ -203,9 +203,6 @@ func (c *Client) recordBackup(ctx context.Context, repository string, result Bac
 // because their repository could not be used. The cluster then reports the failure. If it is
 // unreachable too, nothing is recorded.
 func (c *Client) RecordFailedBackups(ctx context.Context, o RepositoryOptions, names, labels []string, cause error) {
-	if c.requireProvisioning(ctx, "backups") != nil {
-		return
-	}
 	selection, _ := c.selectBackups(ctx, names, CreateBackupOptions{Labels: labels}) // the caller reports the cause instead
 	for _, it := range selection.Items {
 		c.recordBackup(ctx, cmp.Or(o.Name, o.Location.String()), BackupResult{Volume: it.Name, UUID: it.UUID(), Err: cause})

@@ -14,15 +14,11 @@ import (
 	"pstorage/backup/objects"
 	"pstorage/backup/repo"
 	"pstorage/internal/gate"
-	"pstorage/meta/fsm"
 	"pstorage/meta/metapb"
 )
 
 // callBackups sends a request about registered repositories or schedules, and explains its error.
 func callBackups[R, T any](ctx context.Context, c *Client, method rpc[metapb.BackupsClient, R, T], request R) (reply T, err error) {
-	if err := c.requireProvisioning(ctx, "backups"); err != nil {
-		return reply, err
-	}
 	err = c.Call(ctx, func(ctx context.Context, conn *Conn) (err error) {
 		reply, err = method(metapb.NewBackupsClient(conn.Client), ctx, request)
 		return err
@@ -37,12 +33,10 @@ func callBackups[R, T any](ctx context.Context, c *Client, method rpc[metapb.Bac
 var backupStatusCodes = map[codes.Code]Code{codes.NotFound: NotFound, codes.AlreadyExists: Exists, codes.InvalidArgument: Invalid,
 	codes.FailedPrecondition: Refused, codes.Aborted: Refused}
 
-// listBackups is callBackups for a list, which is nil in an older cluster.
+// listBackups is callBackups for a list.
 func listBackups[R, T any](ctx context.Context, c *Client, method rpc[metapb.BackupsClient, R, *T], request R) (reply *T, err error) {
 	err = c.Call(ctx, func(ctx context.Context, conn *Conn) (err error) {
-		if reply, err = method(metapb.NewBackupsClient(conn.Client), ctx, request); status.Code(err) == codes.Unimplemented {
-			return nil
-		}
+		reply, err = method(metapb.NewBackupsClient(conn.Client), ctx, request)
 		return err
 	})
 	if status.Code(err) == codes.NotFound {
@@ -77,9 +71,6 @@ func (c *Client) RegisteredRepository(ctx context.Context, name string) (none vi
 	}
 	return none, Errorf(NotFound, "no backup repository is registered as %q; the cluster has %s", name, names)
 }
-
-// noObjectLockLevel is the metadata level that stores Registration.NoObjectLock.
-const noObjectLockLevel = 15
 
 // Registration is a registered repository with its secrets.
 type Registration struct {
@@ -142,9 +133,6 @@ func (c *Client) OpenRegistered(ctx context.Context, name string) (*Repository, 
 // changed. It first opens the repository, to verify the location and the secrets. A change must
 // also work on the front ends.
 func (c *Client) Register(ctx context.Context, r Registration) (none views.RegisteredRepository, err error) {
-	if err := c.requireProvisioning(ctx, "backups"); err != nil {
-		return none, err
-	}
 	if u, err := url.Parse(r.Location.Endpoint); err == nil && u.User != nil || r.Location.String() != r.Location.URL {
 		return none, Errorf(Invalid, "the location and the endpoint must not contain credentials, because they are shown to all users")
 	}
@@ -185,19 +173,6 @@ func (c *Client) SetAppendOnly(ctx context.Context, name string, appendOnly bool
 }
 
 func (c *Client) storeRegistration(ctx context.Context, r Registration) (views.RegisteredRepository, error) {
-	if r.Location.Addressing != "" {
-		if err := c.requireLevel(ctx, verificationLevel, "an S3 addressing style"); errors.Is(err, fsm.ErrLevel) {
-			c.notify(Warning, "schedules will choose the addressing style automatically: %v", err) // it may come from the AWS profile
-			r.Location.Addressing = ""
-		} else if err != nil {
-			return views.RegisteredRepository{}, err
-		}
-	}
-	if r.NoObjectLock {
-		if err := c.requireLevel(ctx, noObjectLockLevel, "--no-object-lock"); err != nil {
-			return views.RegisteredRepository{}, err
-		}
-	}
 	access := r.access()
 	_, err := callBackups(ctx, c, metapb.BackupsClient.SetBackupRepository,
 		&metapb.SetBackupRepositoryRequest{Repository: access.Repository, Secrets: access.Secrets})

@@ -58,9 +58,6 @@ func (c *Client) RestoreBackup(ctx context.Context, r *Repository, name string, 
 	}
 	run, err := r.catalog().NewRestore(ctx, c.restoreCluster(), b, cmp.Or(o.To, b.Volume), o.Attributes)
 	if err == nil {
-		err = c.requireProvisioning(ctx, "backups")
-	}
-	if err == nil {
 		how := backupops.Recorded
 		if o.To != "" {
 			how = backupops.Named
@@ -190,9 +187,6 @@ func (c *Client) RestoreAll(ctx context.Context, p *RestoreAllPlan, o RestoreAll
 
 // restorePlan restores a plan. to, unless it is empty, replaces the path that the plan is for.
 func (c *Client) restorePlan(ctx context.Context, p *RestoreAllPlan, to string, o RestoreAllOptions) (results []views.Restored, _ error) {
-	if err := c.requireProvisioning(ctx, "backups"); err != nil {
-		return nil, err
-	}
 	site, space := c.restoreCluster(), spaceCheck{c}
 	site.spaceTimeout = c.config.Timeout
 	rec := p.r.catalog().NewRecovery(site, &p.plan, o.Attributes, o.VolumesOnly)

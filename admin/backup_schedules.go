@@ -44,11 +44,6 @@ func (c *Client) SetBackupSchedule(ctx context.Context, name string, o BackupSch
 	}
 	s := &metapb.BackupSchedule{Name: name, Labels: o.Labels, StartMinute: start, Group: o.Group, Bandwidth: o.Bandwidth,
 		Hourly: o.Retention.Hourly, Daily: o.Retention.Daily, Weekly: o.Retention.Weekly, Monthly: o.Retention.Monthly, NoVerify: o.NoVerify}
-	if o.NoVerify {
-		if err := c.requireLevel(ctx, verificationLevel, "--no-verify"); err != nil {
-			return none, err
-		}
-	}
 	if len(o.Paths) == 0 && len(o.Labels) == 0 {
 		return none, Errorf(Invalid, "specify a volume, a directory or a label; / selects the whole cluster")
 	} else if len(o.Paths) == 0 {

@@ -5,9 +5,6 @@ import (
 	"context"
 	"strings"
 
-	"google.golang.org/grpc/codes"
-	"google.golang.org/grpc/status"
-
 	"pstorage/internal/gate"
 	"pstorage/meta/metapb"
 )
@@ -24,8 +21,6 @@ func worksOnFrontEnds(c *Client, r Registration) gate.Check {
 			return err
 		})
 		switch {
-		case status.Code(err) == codes.Unimplemented:
-			c.notify(Warning, "the metadata leader is too old to test the new settings on the front ends")
 		case err != nil:
 			return gate.Unknown(c.Explain("backups", err))
 		case len(reply.Failures) > 0:

@@ -31,7 +31,7 @@ func (c *Client) selectBackups(ctx context.Context, names []string, o CreateBack
 		names = []string{"/"}
 	}
 	s := backupSelection{c: c, filter: Filter{Labels: o.Labels}, filesOnly: o.filesOnly, paths: o.paths, seen: map[[2]string]bool{}}
-	selectors, err := c.selectors(ctx, s.filter)
+	selectors, err := labelSelectors(s.filter)
 	if err != nil {
 		return none, err
 	}

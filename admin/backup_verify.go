@@ -21,10 +21,6 @@ import (
 )
 
 const (
-	// verificationLevel is the metadata level that records verifications.
-	verificationLevel = 13
-	// manualRenewalLevel is the level whose leaders can tell a manual renewal of locks from a job's.
-	manualRenewalLevel = 15
 	// passDuration is how long the verification of all data takes. It fits in any month.
 	passDuration = 27 * 24 * time.Hour
 	// minDailyBytes is the lowest rate of that verification, so that a small repository is read
@@ -96,7 +92,7 @@ func (c *Client) CheckRegistered(ctx context.Context, r *Repository, o repo.Chec
 	if r == nil {
 		return views.BackupCheck{}, errMissing("repository")
 	}
-	if r.name == "" || c.requireLevel(ctx, verificationLevel, "verification") != nil {
+	if r.name == "" {
 		return r.Check(ctx, o)
 	}
 	v := &verification{client: c, r: r, job: &metapb.VerifyJob{Repository: r.name}}
@@ -115,7 +111,7 @@ func (c *Client) CheckRegistered(ctx context.Context, r *Repository, o repo.Chec
 // RecordRenewal reports the result of RenewLocks to the cluster in which the repository is
 // registered, if any, so that its warnings about locks end at once. A failure is only a warning.
 func (r *Repository) RecordRenewal(ctx context.Context, c *Client, renewed views.BackupLocks) {
-	if r.name == "" || c.requireLevel(ctx, manualRenewalLevel, "renewal") != nil {
+	if r.name == "" {
 		return
 	}
 	locks := &metapb.RecordVerificationRequest_Locks{UntilUnix: renewed.Until.Unix(), RenewUnix: renewed.Next.Unix(), Manual: true}
@@ -128,7 +124,7 @@ func (r *Repository) RecordRenewal(ctx context.Context, c *Client, renewed views
 // any. A schedule then replaces a volume's last backup at once, instead of after the next
 // verification. A failure is only a warning.
 func (r *Repository) RecordDeletion(ctx context.Context, c *Client, deleted *DeleteBackupsPlan) {
-	if r.name == "" || c.requireLevel(ctx, verificationLevel, "verification") != nil {
+	if r.name == "" {
 		return
 	}
 	v := &verification{client: c, r: r, job: &metapb.VerifyJob{Repository: r.name}}

@@ -9,7 +9,6 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
-	"pstorage/admin/internal/backupops"
 	"pstorage/internal/retry"
 	"pstorage/meta/metapb"
 )
@@ -19,9 +18,6 @@ const (
 	captureTries = 3
 	capturePause = time.Second
 )
-
-// errNoCaptures means that the leader runs a release without captures.
-var errNoCaptures error = &Error{Refused, backupops.ErrNoCaptures}
 
 // capture returns the selected trees as they were at one instant, with snapshots of their data. The
 // caller deletes these. After a failure, some may remain; they have the labels of the request.
@@ -39,10 +35,7 @@ func (c *Client) capture(ctx context.Context, request *metapb.CaptureRequest) (a
 	if closeErr := h.release(); closeErr != nil && err == nil {
 		c.notify(Warning, "%v", closeErr)
 	}
-	switch {
-	case status.Code(err) == codes.Unimplemented:
-		return nil, errNoCaptures
-	case errors.Is(err, errContended):
+	if errors.Is(err, errContended) {
 		return nil, Errorf(Unavailable, "cannot create the snapshots: %w", err)
 	}
 	return all, c.explainSnapshot("create snapshots", err)

@@ -7,9 +7,6 @@ import (
 	"strconv"
 	"strings"
 
-	"google.golang.org/grpc/codes"
-	"google.golang.org/grpc/status"
-
 	"pstorage/admin/views"
 	"pstorage/internal/claim"
 	"pstorage/internal/english"
@@ -45,9 +42,6 @@ func (c *Client) Claims(ctx context.Context, name string) ([]views.Claim, error)
 
 func claimsOf(ctx context.Context, c *Client, name string) ([]*metapb.Claim, error) {
 	reply, err := callMeta(ctx, c, metapb.MetaClient.ListClaims, claimsNamed(name))
-	if status.Code(err) == codes.Unimplemented {
-		return nil, Errorf(Refused, `the metadata servers cannot list claims; upgrade them to 0.6, or use "pstorage nbd unblock" or "pstorage iscsi lun-unblock"`)
-	}
 	return reply.GetClaims(), c.Explain("list claims", err)
 }
 
@@ -124,16 +118,12 @@ func lunClaims(target string, luns ...*targetpb.Lun) *metapb.ListClaimsRequest {
 	return r
 }
 
-// findClaims returns the requested claims that are stale, or those that are not. Metadata servers
-// up to 0.5 list none.
+// findClaims returns the requested claims that are stale, or those that are not.
 func findClaims(ctx context.Context, c *Client, r *metapb.ListClaimsRequest, stale bool) ([]*metapb.Claim, error) {
 	if r.Path == "" && len(r.Names) == 0 {
 		return nil, nil
 	}
 	reply, err := callMeta(unconditional(ctx), c, metapb.MetaClient.ListClaims, r)
-	if status.Code(err) == codes.Unimplemented {
-		return nil, nil
-	}
 	return slices.DeleteFunc(reply.GetClaims(), func(one *metapb.Claim) bool { return one.Stale != stale }), c.Explain("list claims", err)
 }
 

@@ -92,15 +92,12 @@ func (c *Client) cloneRequests(ctx context.Context, names []string, o CloneOptio
 		if err := checkVolumeSize(o.Size); err != nil {
 			return nil, err
 		}
-		if err := c.requireProvisioning(ctx, "clones of a different size"); err != nil {
-			return nil, err
-		}
 	}
 	own, err := c.protoAttributes(ctx, o.Attributes)
 	if err != nil {
 		return nil, err
 	}
-	id, err := c.chosenUUID(ctx, o.UUID)
+	id, err := chosenUUID(o.UUID)
 	if err != nil {
 		return nil, err
 	}
@@ -113,7 +110,7 @@ func (c *Client) cloneRequests(ctx context.Context, names []string, o CloneOptio
 		requests = append(requests, &metapb.CloneRequest{NewPath: path, Attributes: own, Size: o.Size, Labels: o.Labels, Uuid: id,
 			Check: encodingCheck(o.AcceptWeaker)})
 	}
-	return requests, c.checkLabels(ctx, o.Labels)
+	return requests, checkLabels(o.Labels)
 }
 
 // cloneSource returns the source as a request names it. The snapshot is empty for a volume. A
@@ -129,7 +126,7 @@ func (c *Client) cloneSource(ctx context.Context, source string, repeatable bool
 	case s != nil:
 		return s.GetPath(), views.UUIDText(s.GetId()), nil
 	}
-	return path, "", c.requireProvisioning(ctx, "a volume as the source of a clone")
+	return path, "", nil
 }
 
 // cloneVolume clones the present data of a volume. The UUID lets the leader recognize a repeat.

@@ -59,14 +59,6 @@ func checkUUID(ctx context.Context, path string, f *metapb.FileInfo) error {
 
 func unconditional(ctx context.Context) context.Context { return requestid.WithPrecondition(ctx, nil) }
 
-// requireConditions fails if the context has a condition that the leader could ignore.
-func (c *Client) requireConditions(ctx context.Context) error {
-	if requestid.TermsOf(ctx).GetPrecondition() == nil {
-		return nil
-	}
-	return c.requireProvisioning(unconditional(ctx), "conditional changes")
-}
-
 func isChanged(err error) bool {
 	_, is := detailOf[*metapb.PreconditionFailed](err)
 	return is

@@ -96,11 +96,8 @@ func (c *Client) DeleteConsoleAccount(ctx context.Context, name string) error {
 func (c *Client) withConsole(ctx context.Context, what string, f func(context.Context, metapb.ConsoleClient) error) error {
 	return c.do(ctx, what, func(ctx context.Context, conn *Conn) error {
 		err := f(ctx, metapb.NewConsoleClient(conn.Client))
-		switch status.Code(err) {
-		case codes.NotFound:
+		if status.Code(err) == codes.NotFound {
 			return Errorf(NotFound, "%s does not exist", what)
-		case codes.Unimplemented:
-			return Errorf(Refused, "%s: the leader runs a version without the web console; upgrade the metadata servers", what)
 		}
 		return err
 	})

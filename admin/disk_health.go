@@ -8,7 +8,6 @@ import (
 	"google.golang.org/grpc/status"
 
 	"pstorage/admin/views"
-	"pstorage/meta/fsm"
 	"pstorage/meta/metapb"
 )
 
@@ -24,11 +23,8 @@ func AcknowledgeDisk(ctx context.Context, c *Client, disk string) (views.Disk, e
 		reply, err = metapb.NewDisksClient(conn.Client).AcknowledgeDisk(ctx, &metapb.AcknowledgeDiskRequest{Host: host, Disk: name})
 		return err
 	})
-	switch status.Code(err) {
-	case codes.NotFound:
+	if status.Code(err) == codes.NotFound {
 		return views.Disk{}, reword(err, NotFound, "%s", serverMessage(err))
-	case codes.Unimplemented:
-		return views.Disk{}, Errorf(Refused, "cannot acknowledge the warning: %w", fsm.ErrLevel)
 	}
 	return views.NewDisk(reply), c.Explain("cannot acknowledge the warning", err)
 }

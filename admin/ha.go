@@ -36,8 +36,6 @@ func (c *Client) explainHA(err error) error {
 		return reword(err, Refused, "%s", serverMessage(err))
 	case codes.InvalidArgument:
 		return reword(err, Invalid, "%s", serverMessage(err))
-	case codes.Unimplemented:
-		return Errorf(Failed, "the metadata servers run a version without high availability; upgrade them")
 	}
 	return c.explainNamed("high availability", err)
 }

@@ -14,7 +14,6 @@ import (
 	"pstorage/admin/views"
 	"pstorage/internal/english"
 	"pstorage/internal/retry"
-	"pstorage/meta/fsm"
 	"pstorage/meta/metapb"
 )
 
@@ -38,8 +37,6 @@ func callHosts[R, T any](ctx context.Context, c *Client, what string, method rpc
 		return reply, reword(err, NotFound, "%s; run \"pstorage host list\" to list the hosts", serverMessage(err))
 	case codes.Aborted:
 		return reply, reword(err, Changed, "%s: %s; nothing was changed", what, serverMessage(err))
-	case codes.Unimplemented:
-		return reply, Errorf(Refused, "%s: %w", what, fsm.ErrLevel)
 	}
 	return reply, c.Explain(what, err)
 }

@@ -8,7 +8,6 @@ import (
 	"time"
 
 	"pstorage/admin/views"
-	"pstorage/meta/fsm"
 	"pstorage/meta/targetpb"
 )
 
@@ -41,18 +40,15 @@ func (o *HostGroupOptions) request(name string) (r *targetpb.SetHostGroupRequest
 }
 
 // checkHostGroup fails if a request about a host group cannot be sent.
-func checkHostGroup(ctx context.Context, c *Client, name string) error {
+func checkHostGroup(name string) error {
 	if name == "" {
 		return Errorf(Invalid, "a host group name is required (for example, -g esx)")
 	}
-	return c.requireLevel(ctx, fsm.SANLevel, "host groups")
+	return nil
 }
 
 // HostGroups returns the named group of iSCSI initiators, or all of them if name is empty.
 func (c *Client) HostGroups(ctx context.Context, name string) ([]views.HostGroup, error) {
-	if err := c.requireLevel(ctx, fsm.SANLevel, "host groups"); err != nil {
-		return nil, err
-	}
 	reply, err := callTargets(ctx, c, "list host groups", targetpb.TargetsClient.ListHostGroups, &targetpb.ListHostGroupsRequest{Name: name})
 	return views.Map(reply.GetGroups(), views.NewHostGroup), err
 }
@@ -60,7 +56,7 @@ func (c *Client) HostGroups(ctx context.Context, name string) ([]views.HostGroup
 // CreateHostGroup creates a group of iSCSI initiators that LUNs can be limited to.
 func (c *Client) CreateHostGroup(ctx context.Context, name string, o HostGroupOptions) (views.HostGroup, error) {
 	r, err := o.request(name)
-	if err := cmp.Or(err, checkHostGroup(ctx, c, name)); err != nil {
+	if err := cmp.Or(err, checkHostGroup(name)); err != nil {
 		return views.HostGroup{}, err
 	}
 	r.Create = true
@@ -76,7 +72,7 @@ func (c *Client) SetHostGroup(ctx context.Context, name string, o HostGroupOptio
 	if o.Initiators == nil && o.Account == nil && len(o.AddInitiators)+len(o.RemoveInitiators) == 0 {
 		err = Errorf(Invalid, "nothing to change: specify initiators or an account")
 	}
-	if err := cmp.Or(err, checkHostGroup(ctx, c, name)); err != nil {
+	if err := cmp.Or(err, checkHostGroup(name)); err != nil {
 		return views.HostGroup{}, err
 	}
 	if len(r.RemoveInitiators) > 0 {
@@ -104,7 +100,7 @@ func warnOfNonMembers(ctx context.Context, c *Client, group string, remove []str
 
 // DeleteHostGroup deletes a host group that no LUN names. revision is as in HostGroupOptions.
 func (c *Client) DeleteHostGroup(ctx context.Context, name string, revision uint64) error {
-	if err := checkHostGroup(ctx, c, name); err != nil {
+	if err := checkHostGroup(name); err != nil {
 		return err
 	}
 	_, err := callTargets(ctx, c, "delete host group "+name, targetpb.TargetsClient.DeleteHostGroup,

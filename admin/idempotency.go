@@ -46,7 +46,7 @@ func (c *Client) Idempotent(ctx context.Context, key string, request []byte,
 	if len(response) > fsm.MaxResponse { // the results of its operations stay recorded instead
 		return response, false, nil
 	}
-	record, err = callAutomation(ctx, c, "idempotency keys", metapb.AutomationClient.CompleteKey,
+	record, err = callAutomation(ctx, c, metapb.AutomationClient.CompleteKey,
 		&metapb.CompleteKeyRequest{Key: claim.Key, Nonce: record.Nonce, Response: response})
 	return record.GetResponse(), err == nil && !bytes.Equal(record.Response, response), c.Explain("store the response", err)
 }
@@ -86,7 +86,7 @@ func claimKeyOf(token, key string) []byte {
 }
 
 func (c *Client) claimKey(ctx context.Context, claim *metapb.ClaimKeyRequest) (*metapb.KeyRecord, error) {
-	record, err := callAutomation(ctx, c, "idempotency keys", metapb.AutomationClient.ClaimKey, claim)
+	record, err := callAutomation(ctx, c, metapb.AutomationClient.ClaimKey, claim)
 	if status.Code(err) == codes.AlreadyExists {
 		return nil, Errorf(KeyReused, "the idempotency key was already used for a different request; use a new key")
 	}

@@ -3,9 +3,6 @@ package admin
 import (
 	"context"
 
-	"google.golang.org/grpc/codes"
-	"google.golang.org/grpc/status"
-
 	"pstorage/admin/views"
 	"pstorage/meta/metapb"
 	"pstorage/meta/services/jobs/worker"
@@ -15,9 +12,7 @@ import (
 func (c *Client) Jobs(ctx context.Context) (views.Jobs, error) {
 	var reply *metapb.ListJobsReply
 	err := c.do(ctx, "jobs", func(ctx context.Context, conn *Conn) (err error) {
-		if reply, err = metapb.NewJobsClient(conn.Client).ListJobs(ctx, &metapb.ListJobsRequest{}); status.Code(err) == codes.Unimplemented {
-			return nil // an older leader has no jobs
-		}
+		reply, err = metapb.NewJobsClient(conn.Client).ListJobs(ctx, &metapb.ListJobsRequest{})
 		return err
 	})
 	return views.NewJobs(reply), err

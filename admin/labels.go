@@ -94,9 +94,7 @@ func (c *Client) SetLabels(ctx context.Context, name string, change LabelChange)
 	reply := &metapb.SetLabelsReply{Snapshot: snapshot}
 	switch {
 	case len(change.Set)+len(change.Remove) > 0:
-		if err = c.checkLabels(ctx, change.Set); err == nil {
-			err = c.requireProvisioning(ctx, "labels")
-		}
+		err = checkLabels(change.Set)
 		if err == nil {
 			reply, err = callMeta(ctx, c, metapb.MetaClient.SetLabels,
 				&metapb.SetLabelsRequest{Path: path, Snapshot: snapshot.GetId(), Set: change.Set, Remove: change.Remove})
@@ -133,23 +131,14 @@ func (c *Client) snapshotOrVolume(ctx context.Context, name string) (_ *metapb.S
 }
 
 // checkLabels validates labels, and checks that the cluster can store them.
-func (c *Client) checkLabels(ctx context.Context, labels views.Labels) error {
-	if err := fsm.CheckLabels(labels); err != nil || len(labels) == 0 {
-		return invalidLabel(err)
-	}
-	return c.requireProvisioning(ctx, "labels")
-}
+func checkLabels(labels views.Labels) error { return invalidLabel(fsm.CheckLabels(labels)) }
 
 // chosenUUID parses the UUID that a caller has chosen for a new volume. It returns nil for none.
-func (c *Client) chosenUUID(ctx context.Context, text string) ([]byte, error) {
+func chosenUUID(text string) ([]byte, error) {
 	if text == "" {
 		return nil, nil
 	}
-	id, err := snapshotID(text)
-	if err != nil {
-		return nil, err
-	}
-	return id, c.requireProvisioning(ctx, "volume UUIDs")
+	return snapshotID(text)
 }
 
 // VolumeByUUID describes the volume with a UUID, whatever its name is now.
@@ -157,7 +146,7 @@ func (c *Client) VolumeByUUID(ctx context.Context, text string) (views.Volume, e
 	if text == "" {
 		return views.Volume{}, Errorf(Invalid, "a UUID is required")
 	}
-	id, err := c.chosenUUID(ctx, text)
+	id, err := chosenUUID(text)
 	if err != nil {
 		return views.Volume{}, err
 	}

@@ -10,7 +10,6 @@ import (
 	"google.golang.org/grpc"
 
 	"pstorage/admin"
-	"pstorage/admin/attr"
 	"pstorage/admin/views"
 	"pstorage/blockstore/blocktest"
 	"pstorage/meta/metapb"
@@ -140,23 +139,4 @@ type oldMeta struct{ metapb.MetaClient }
 
 func (oldMeta) Members(context.Context, *metapb.MembersRequest, ...grpc.CallOption) (*metapb.MembersReply, error) {
 	return &metapb.MembersReply{}, nil
-}
-
-func TestNothingIsSentThatAnOlderLeaderWouldIgnore(t *testing.T) {
-	cluster, _ := withVolume(t, 0)
-	c, ctx := cluster.NewClient(func(conn *admin.Conn) { conn.Meta = oldMeta{conn.Meta} }), t.Context()
-	takeSnapshot(t, c, "demo", "a")
-	labels := views.Labels{"k": "v"}
-	for _, err := range []error{
-		errorOnly(c.CreateVolume(ctx, "v", admin.VolumeOptions{Size: 512, Labels: labels})),
-		errorOnly(c.CreateVolume(ctx, "v", admin.VolumeOptions{Size: 512, UUID: someUUID})),
-		errorOnly(c.SetAttributes(ctx, "demo", admin.AttributeOptions{Values: attr.Values{"max-iops": "5"}})),
-		errorOnly(c.TakeSnapshots(ctx, []string{"demo"}, admin.SnapshotOptions{Labels: labels})),
-		errorOnly(c.CreateClones(ctx, "demo@a", []string{"v"}, admin.CloneOptions{Size: 1 << 30})),
-		errorOnly(c.CreateClones(ctx, "demo", []string{"v"}, admin.CloneOptions{})),
-		errorOnly(c.ListVolumes(ctx, "", admin.ListOptions{Labels: []string{"k"}})),
-	} {
-		wantError(t, err, admin.Refused, "upgrade all metadata servers")
-	}
-	ok(c.CreateClones(ctx, "demo@a", []string{"v"}, admin.CloneOptions{}))
 }

@@ -4,20 +4,13 @@ import (
 	"context"
 
 	"pstorage/admin/attr"
+	"pstorage/internal/release"
 	"pstorage/meta/fsm"
 	"pstorage/meta/metapb"
 )
 
-// provisioningLevel is the metadata level that introduced labels, UUIDs chosen by the caller,
-// clones of volumes, multi-attach and I/O limits.
-const provisioningLevel = 12
-
-func (c *Client) requireProvisioning(ctx context.Context, feature string) error {
-	return c.requireLevel(ctx, provisioningLevel, feature)
-}
-
-// requireLevel fails unless all metadata servers know a level. An older leader would ignore the
-// fields that it does not know, and report success.
+// requireLevel fails unless all metadata servers know a level above release.OldestLevel. An older
+// leader would ignore the fields that it does not know, and report success.
 func (c *Client) requireLevel(ctx context.Context, level uint64, feature string) error {
 	if c.level.Load() >= level {
 		return nil
@@ -44,7 +37,7 @@ func (c *Client) protoAttributes(ctx context.Context, values attr.Values) (*meta
 	if err != nil {
 		return nil, &Error{Invalid, err}
 	}
-	if level, feature := fsm.LevelToSet(attributes); level > fsm.FirstLevel {
+	if level, feature := fsm.LevelToSet(attributes); level > release.OldestLevel {
 		err = c.requireLevel(ctx, level, feature)
 	}
 	return attributes, err

@@ -7,9 +7,6 @@ import (
 	"fmt"
 	"time"
 
-	"google.golang.org/grpc/codes"
-	"google.golang.org/grpc/status"
-
 	"pstorage/admin/views"
 	"pstorage/meta/license"
 	"pstorage/meta/metapb"
@@ -90,9 +87,6 @@ func (c *Client) license(ctx context.Context, set *metapb.SetLicenseRequest) (Li
 			reply, err = licenses.GetLicense(ctx, &metapb.GetLicenseRequest{})
 		} else {
 			reply, err = licenses.SetLicense(ctx, set)
-		}
-		if status.Code(err) == codes.Unimplemented {
-			err = Errorf(Failed, "the metadata servers run a version without license support; upgrade them")
 		}
 		return err
 	})

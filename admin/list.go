@@ -39,8 +39,8 @@ func (f Filter) remaining(have int) uint32 {
 	return uint32(min(f.Limit-have, listPage))
 }
 
-// selectors validates a filter, and returns its labels for a request.
-func (c *Client) selectors(ctx context.Context, f Filter) (selectors []*metapb.LabelSelector, _ error) {
+// labelSelectors validates a filter, and returns its labels for a request.
+func labelSelectors(f Filter) (selectors []*metapb.LabelSelector, _ error) {
 	if f.Limit < 0 {
 		return nil, Errorf(Invalid, "invalid limit %d: must not be negative", f.Limit)
 	}
@@ -55,10 +55,7 @@ func (c *Client) selectors(ctx context.Context, f Filter) (selectors []*metapb.L
 		}
 		selectors = append(selectors, s)
 	}
-	if f.IsZero() {
-		return nil, nil
-	}
-	return selectors, c.requireProvisioning(ctx, "filtered or paged lists")
+	return selectors, nil
 }
 
 // ListOptions select what ListVolumes returns.
@@ -95,7 +92,7 @@ func (c *Client) eachFile(ctx context.Context, path string, o ListOptions, use f
 
 // listFiles is eachFile. If it stops at the limit, it returns the name after which to continue.
 func (c *Client) listFiles(ctx context.Context, path string, o ListOptions, use func(*metapb.FileInfo) error) (next string, _ error) {
-	selectors, err := c.selectors(ctx, o.Filter)
+	selectors, err := labelSelectors(o.Filter)
 	if err != nil {
 		return "", err
 	}
@@ -135,7 +132,7 @@ func (c *Client) listFiles(ctx context.Context, path string, o ListOptions, use 
 // that have outlived their volumes come last.
 func (c *Client) SnapshotPage(ctx context.Context, volume string, f Filter) (page Page[views.Snapshot], err error) {
 	request := &metapb.ListSnapshotsRequest{Path: NamespacePath(volume), All: volume == ""}
-	if request.Labels, err = c.selectors(ctx, f); err != nil {
+	if request.Labels, err = labelSelectors(f); err != nil {
 		return page, err
 	}
 	if request.After, err = c.snapshotPosition(ctx, volume, f.After); err != nil {

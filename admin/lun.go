@@ -179,7 +179,7 @@ func (c *Client) AddLUN(ctx context.Context, target string, number uint32, o Add
 			return nil, Errorf(Invalid, "the chunk size of a LUN cannot be set")
 		}
 		r.ReplicasNorm, r.ReplicasMin, r.Tier, r.FailureDomain = a.GetReplicasNorm(), a.GetReplicasMin(), a.GetTier(), a.GetFailureDomain()
-		if r.Mask, err = lunMask(ctx, c, o.Groups); err != nil {
+		if r.Mask, err = lunMask(o.Groups); err != nil {
 			return nil, err
 		}
 		r.Serving = a
@@ -224,9 +224,6 @@ func (c *Client) setLUNSource(ctx context.Context, r *targetpb.AddLunRequest, o 
 // seconds after its last client, so it is asked to close it.
 func (c *Client) setLUNVolume(ctx context.Context, r *targetpb.AddLunRequest, volume string) (err error) {
 	if r.Volume, err = volumePath(volume); err != nil {
-		return err
-	}
-	if err := c.requireProvisioning(ctx, "an existing volume as a LUN"); err != nil {
 		return err
 	}
 	file, err := c.lookup(ctx, r.Volume)

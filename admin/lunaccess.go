@@ -10,7 +10,6 @@ import (
 
 	"pstorage/admin/views"
 	"pstorage/internal/claim"
-	"pstorage/meta/fsm"
 	"pstorage/meta/metapb"
 	"pstorage/meta/targetpb"
 )
@@ -23,7 +22,7 @@ type SetLUNOptions struct {
 	// Offline hides the LUN from all initiators, so that it can be rolled back. It keeps its groups.
 	Offline *bool
 	// Temporary makes Offline begin or end a state that the cluster ends by itself after a minute. A
-	// LUN that was taken offline without it stays offline. It needs fsm.TemporaryOfflineLevel.
+	// LUN that was taken offline without it stays offline.
 	Temporary bool
 	// Unblock names initiators that have removed the device of an earlier disk with the LUN's number.
 	// They find the LUN with their next rescan.
@@ -34,7 +33,7 @@ type SetLUNOptions struct {
 }
 
 // lunMask parses SetLUNOptions.Groups. The result is nil if all initiators see the LUN.
-func lunMask(ctx context.Context, c *Client, groups []string) (*targetpb.LunMask, error) {
+func lunMask(groups []string) (*targetpb.LunMask, error) {
 	if len(groups) == 0 || len(groups) == 1 && strings.EqualFold(groups[0], "all") {
 		return nil, nil
 	}
@@ -49,7 +48,7 @@ func lunMask(ctx context.Context, c *Client, groups []string) (*targetpb.LunMask
 			mask.Groups = append(mask.Groups, &targetpb.GroupAccess{Name: name, ReadOnly: access == "ro"})
 		}
 	}
-	return mask, c.requireLevel(ctx, fsm.SANLevel, "host groups")
+	return mask, nil
 }
 
 // SetLUN changes the access to a LUN, and returns when the initiators that have lost it can no
@@ -64,16 +63,8 @@ func (c *Client) SetLUN(ctx context.Context, target string, number uint32, o Set
 		if r.Unblock, err = parseNamedInitiators(o.Unblock); err != nil {
 			return nil, err
 		}
-		if r.Mask, err = lunMask(ctx, c, o.Groups); err != nil {
+		if r.Mask, err = lunMask(o.Groups); err != nil {
 			return nil, err
-		}
-		if err := c.requireLevel(ctx, fsm.SANLevel, "access rules for single LUNs"); err != nil {
-			return nil, err
-		}
-		if o.Temporary { // an older leader would ignore it
-			if err := c.requireLevel(ctx, fsm.TemporaryOfflineLevel, "temporarily offline LUNs"); err != nil {
-				return nil, err
-			}
 		}
 		r.Unmask = r.Mask == nil && len(o.Groups) > 0
 		t, err := callTargets(ctx, c, fmt.Sprintf("LUN %d of %s", number, iqn), targetpb.TargetsClient.SetLun, r)

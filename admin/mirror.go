@@ -51,7 +51,7 @@ type MirrorWait struct {
 
 // Mirrors lists the mirrors, by name.
 func (c *Client) Mirrors(ctx context.Context) ([]views.Mirror, error) {
-	reply, err := readMirrors(ctx, c, mirrorpb.MirrorsClient.ListMirrors, &mirrorpb.ListMirrorsRequest{})
+	reply, err := callMirrors(ctx, c, mirrorpb.MirrorsClient.ListMirrors, &mirrorpb.ListMirrorsRequest{})
 	return views.Map(reply.GetMirrors(), views.NewMirror), c.explainMirror("list mirrors", err)
 }
 
@@ -146,7 +146,7 @@ func (c *Client) AcceptUnmirrored(ctx context.Context, name string) (views.Mirro
 
 // WarnIfUnmirrored sends a warning if a rename has moved a volume out of all mirrored directories.
 func (c *Client) WarnIfUnmirrored(ctx context.Context, from, to string) {
-	reply, _ := readMirrors(ctx, c, mirrorpb.MirrorsClient.ListMirrors, &mirrorpb.ListMirrorsRequest{Brief: true}) // the rename stands in any case
+	reply, _ := callMirrors(ctx, c, mirrorpb.MirrorsClient.ListMirrors, &mirrorpb.ListMirrorsRequest{Brief: true}) // the rename stands in any case
 	follower := func(name string) int {
 		return slices.IndexFunc(reply.GetMirrors(), func(s *mirrorpb.Status) bool { return mirrorpb.Follows(s.Mirror.Followed, NamespacePath(name)) })
 	}

@@ -61,21 +61,12 @@ func callMirrors[R, T any](ctx context.Context, c *Client, method rpc[mirrorpb.M
 	return reply, err
 }
 
-// readMirrors is callMirrors for a list, which is empty if the leader is too old to have mirrors.
-func readMirrors[R, T any](ctx context.Context, c *Client, method rpc[mirrorpb.MirrorsClient, R, *T], request R) (*T, error) {
-	reply, err := callMirrors(ctx, c, method, request)
-	if status.Code(err) == codes.Unimplemented {
-		return new(T), nil
-	}
-	return reply, err
-}
-
 func (c mirrorCluster) Peers(ctx context.Context, withKeys bool) (*mirrorpb.ListPeersReply, error) {
 	method := mirrorpb.MirrorsClient.ListPeers
 	if withKeys {
 		method = mirrorpb.MirrorsClient.ListPeerKeys
 	}
-	return readMirrors(ctx, c.Client, method, &mirrorpb.ListPeersRequest{})
+	return callMirrors(ctx, c.Client, method, &mirrorpb.ListPeersRequest{})
 }
 
 func (c mirrorCluster) ChangePeer(ctx context.Context, change *mirrorpb.PeerChange) error {
@@ -98,7 +89,7 @@ func (c mirrorCluster) Tree(ctx context.Context, id, point []byte) (*mirrorpb.Tr
 
 // selectMirror returns nil if the request selects no mirror.
 func (c *Client) selectMirror(ctx context.Context, request *mirrorpb.ListMirrorsRequest) (*mirrorpb.Status, error) {
-	reply, err := readMirrors(ctx, c, mirrorpb.MirrorsClient.ListMirrors, request)
+	reply, err := callMirrors(ctx, c, mirrorpb.MirrorsClient.ListMirrors, request)
 	if err != nil || len(reply.Mirrors) == 0 || len(request.Id) == 0 && request.Name == "" {
 		return nil, err
 	}

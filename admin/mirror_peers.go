@@ -64,7 +64,7 @@ func (c *Client) pairing(ctx context.Context, peer string, o PairOptions) (p mir
 	if len(p.Listen) == 0 {
 		p.Listen = p.Addresses
 	}
-	return p, c.requireProvisioning(ctx, "mirrors")
+	return p, nil
 }
 
 // InvitePeer returns a single-use token with which another cluster pairs with this one. It revokes

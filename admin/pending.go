@@ -5,9 +5,6 @@ import (
 	"slices"
 	"time"
 
-	"google.golang.org/grpc/codes"
-	"google.golang.org/grpc/status"
-
 	"pstorage/admin/views"
 	"pstorage/internal/retry"
 	"pstorage/meta/fsm"
@@ -28,11 +25,7 @@ func (c *Client) ListPending(ctx context.Context, name string) ([]views.Pending,
 }
 
 func (c *Client) listPending(ctx context.Context, path string) (*metapb.ListPendingReply, error) {
-	reply, err := callMetaOnce(ctx, c, metapb.MetaClient.ListPending, &metapb.ListPendingRequest{Path: path})
-	if status.Code(err) == codes.Unimplemented { // such a version defers nothing
-		return nil, nil
-	}
-	return reply, err
+	return callMetaOnce(ctx, c, metapb.MetaClient.ListPending, &metapb.ListPendingRequest{Path: path})
 }
 
 // isTooDeep reports whether a request was refused because a chain of parents is too long.
@@ -73,11 +66,6 @@ func (c *Client) whenShortened(ctx context.Context, request func() error) error 
 // remove removes a volume. If data stays behind, and the volume's last client did not close it,
 // the volume is opened and closed first.
 func (c *Client) remove(ctx context.Context, request *metapb.RemoveRequest) error {
-	if request.KeepSnapshots { // an earlier version would delete them
-		if err := c.requireProvisioning(ctx, "snapshots that outlive their volume"); err != nil {
-			return err
-		}
-	}
 	h := holder{c: c}
 	defer h.release()
 	return h.do(ctx, func() (err error) {

@@ -25,23 +25,10 @@ func (c *Client) CheckPlacement(ctx context.Context, name string, attributes att
 	ctx = unconditional(ctx)
 	query := &metapb.PlacementQuery{Path: NamespacePath(name), Attributes: own}
 	reply, err := callMeta(ctx, c, metapb.MetaClient.Space, &metapb.SpaceRequest{Placement: query})
-	obstacle := reply.GetPlacement().GetObstacle()
-	if err == nil && reply.Placement == nil {
-		obstacle, err = c.defaultObstacle(ctx)
-	}
-	if obstacle != "" {
+	if obstacle := reply.GetPlacement().GetObstacle(); obstacle != "" {
 		return &Error{Refused, &PlacementError{obstacle}}
 	}
 	return c.Explain(name, err)
-}
-
-// defaultObstacle is for an older leader, which reports the space only for the default attributes.
-func (c *Client) defaultObstacle(ctx context.Context) (string, error) {
-	cluster, err := c.Status(ctx, 0)
-	if a := cluster.Allocatable; a != nil && a.Total > 0 && a.Free == 0 {
-		return "the pstorage cluster is full; delete volumes or snapshots, or add chunk servers", nil
-	}
-	return "", err
 }
 
 // requireSpace is CheckPlacement before a creation. Repeating a successful one still passes.

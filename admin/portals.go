@@ -1,7 +1,6 @@
 package admin
 
 import (
-	"cmp"
 	"context"
 	"net"
 	"net/netip"
@@ -9,7 +8,6 @@ import (
 	"strconv"
 	"strings"
 
-	"pstorage/meta/fsm"
 	"pstorage/meta/networks"
 	"pstorage/meta/targetpb"
 )
@@ -51,8 +49,7 @@ func (c *Client) portals(ctx context.Context, given []string) ([]*targetpb.Porta
 	case err != nil:
 		return nil, err
 	case slices.ContainsFunc(given, func(text string) bool { return strings.Contains(text, "@") }):
-		portals, err := here.hostPortals(given)
-		return portals, cmp.Or(err, c.requireLevel(ctx, fsm.SANLevel, "paths through several hosts"))
+		return here.hostPortals(given)
 	case len(given) > 0:
 		return here.portals(given)
 	case len(here.Front) == 0:

@@ -2,23 +2,17 @@ package admin
 
 import (
 	"context"
-	"errors"
 	"net"
 
-	"pstorage/meta/fsm"
 	"pstorage/meta/metapb"
 )
 
 // CheckDataPort fails with Refused if another host cannot connect to a chunk server on this one,
 // whose name is host. Without an address, it tests an arbitrary port, such as a new server gets. It
-// passes if the cluster is too old for the test, or has no other host.
+// passes if the cluster has no other host.
 func (c *Client) CheckDataPort(ctx context.Context, host, address string) error {
 	check := func(address string) (*metapb.CheckPortReply, error) {
-		reply, err := callHosts(ctx, c, "test the data port", metapb.HostsClient.CheckPort, &metapb.CheckPortRequest{Host: host, Address: address})
-		if errors.Is(err, fsm.ErrLevel) {
-			return nil, nil
-		}
-		return reply, err
+		return callHosts(ctx, c, "test the data port", metapb.HostsClient.CheckPort, &metapb.CheckPortRequest{Host: host, Address: address})
 	}
 	if address == "" {
 		reply, err := check("")

@@ -8,7 +8,6 @@ import (
 	"pstorage/admin/views"
 	"pstorage/internal/english"
 	"pstorage/internal/retry"
-	"pstorage/meta/fsm"
 	"pstorage/meta/metapb"
 	"pstorage/meta/packpb"
 )
@@ -29,9 +28,6 @@ type PackRecovery struct {
 
 // PlanPackRecovery finds the packs that were kept for the lost blocks of a volume.
 func (c *Client) PlanPackRecovery(ctx context.Context, name string) (*PackRecovery, error) {
-	if err := c.requireLevel(ctx, fsm.ParityLevel, "recover-packed"); err != nil {
-		return nil, err
-	}
 	file, err := c.lookup(ctx, NamespacePath(name))
 	if err != nil {
 		return nil, c.Explain(name, err)

@@ -5,13 +5,9 @@ import (
 	"context"
 	"time"
 
-	"google.golang.org/grpc/codes"
-	"google.golang.org/grpc/status"
-
 	"pstorage/admin/views"
 	"pstorage/internal/english"
 	"pstorage/internal/retry"
-	"pstorage/meta/fsm"
 	"pstorage/meta/scrubpb"
 )
 
@@ -30,9 +26,7 @@ func (c *Client) Scrubber() Scrubber { return Scrubber{c} }
 
 func callScrubs[R, T any](ctx context.Context, c *Client, what string, method rpc[scrubpb.ScrubsClient, R, T], request R) (reply T, err error) {
 	err = c.do(ctx, what, func(ctx context.Context, conn *Conn) (err error) {
-		if reply, err = method(scrubpb.NewScrubsClient(conn.Client), ctx, request); status.Code(err) == codes.Unimplemented {
-			return fsm.ErrLevel
-		}
+		reply, err = method(scrubpb.NewScrubsClient(conn.Client), ctx, request)
 		return err
 	})
 	return reply, err

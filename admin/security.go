@@ -99,9 +99,6 @@ func (c *Client) CreateToken(ctx context.Context, roles string, valid time.Durat
 // CreateReusableToken is CreateToken for a token with which any number of machines can join, until
 // it expires or is revoked.
 func (c *Client) CreateReusableToken(ctx context.Context, roles string, valid time.Duration) (secret, id string, err error) {
-	if err := c.requireProvisioning(ctx, "reusable join tokens"); err != nil {
-		return "", "", err
-	}
 	return c.createToken(ctx, &metapb.CreateTokenRequest{Roles: roles, Reusable: true}, valid)
 }
 

@@ -61,7 +61,7 @@ func (c *Client) TakeSnapshots(ctx context.Context, volumes []string, o Snapshot
 	if o.UUID != "" && len(paths) > 1 {
 		return nil, Errorf(Invalid, "a UUID identifies a single snapshot, but %d would be created", len(paths))
 	}
-	if err := c.checkLabels(ctx, o.Labels); err != nil {
+	if err := checkLabels(o.Labels); err != nil {
 		return nil, err
 	}
 	request := &metapb.SnapshotRequest{Paths: paths, Name: o.Name, Description: o.Description, Protected: o.Protected, Labels: o.Labels,

@@ -16,7 +16,6 @@ import (
 	"pstorage/admin/views"
 	"pstorage/internal/nqn"
 	"pstorage/internal/nvmeterms"
-	"pstorage/meta/fsm"
 	"pstorage/meta/targetpb"
 	"pstorage/target/iscsi"
 )
@@ -49,8 +48,6 @@ func callTargets[R, T any](ctx context.Context, c *Client, what string, method r
 			return reword(err, Invalid, "%s", stripSubject("", serverMessage(err)))
 		case codes.Aborted:
 			return Errorf(Refused, "%s: another user changed it in the meantime; review the change and try again", what)
-		case codes.Unimplemented:
-			return Errorf(Failed, "%s: the metadata servers run a version without iSCSI targets; upgrade them", what)
 		}
 		return c.explainNamed(what, err)
 	})
@@ -162,11 +159,6 @@ func (c *Client) CreateTarget(ctx context.Context, name string, o CreateTargetOp
 	return c.onTarget(name, func(iqn string, host Host) (_ *targetpb.Target, err error) {
 		request := &targetpb.CreateTargetRequest{Name: iqn, Account: o.Account, Mutual: o.Mutual, Comment: o.Comment,
 			Host: host.Name, HostId: host.ID, Boot: host.Boot}
-		if nqn.Is(iqn) {
-			if err := c.requireLevel(ctx, fsm.NVMeLevel, "NVMe subsystems"); err != nil {
-				return nil, err
-			}
-		}
 		if request.Portals, err = c.portals(ctx, o.Portals); err != nil {
 			return nil, err
 		}
@@ -220,7 +212,7 @@ func (c *Client) setInitiators(ctx context.Context, r *targetpb.SetTargetRequest
 	if r.RemoveInitiators, err = parseNamedInitiators(o.RemoveInitiators); err != nil {
 		return err
 	}
-	return c.requireProvisioning(ctx, "--add-initiator or --remove-initiator")
+	return nil
 }
 
 // warnOfUnlisted warns of initiators to remove that the target does not list. A mistyped name would

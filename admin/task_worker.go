@@ -127,7 +127,7 @@ func (w taskWorker) run(ctx context.Context, id uint64, work taskWork, progress 
 // a leader, because the work would be repeated if its outcome were lost.
 func (w taskWorker) record(ctx context.Context, update *metapb.UpdateTaskRequest) (*metapb.Task, error) {
 	for {
-		task, err := callAutomation(ctx, w.c, "tasks", metapb.AutomationClient.UpdateTask, update)
+		task, err := callAutomation(ctx, w.c, metapb.AutomationClient.UpdateTask, update)
 		switch code := status.Code(err); {
 		case task.GetState() >= metapb.Task_SUCCEEDED || code == codes.NotFound:
 			return nil, nil

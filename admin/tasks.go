@@ -44,14 +44,14 @@ func (c *Client) startTask(ctx context.Context, request *metapb.StartTaskRequest
 		return views.Task{}, Errorf(Invalid, "invalid token ID %q", token.ID)
 	}
 	request.Token = token.Name
-	task, err := callAutomation(ctx, c, "tasks", metapb.AutomationClient.StartTask, request)
+	task, err := callAutomation(ctx, c, metapb.AutomationClient.StartTask, request)
 	return views.NewTask(task), err
 }
 
 // Tasks returns the releases and drains under way, and the scheduled work that is running or due.
 // The unfinished tasks and the last fsm.MaxFinishedTasks others follow, the newest first.
 func (c *Client) Tasks(ctx context.Context) ([]views.Task, error) {
-	reply, err := readAutomation(ctx, c, metapb.AutomationClient.ListTasks, &metapb.ListTasksRequest{})
+	reply, err := callAutomation(ctx, c, metapb.AutomationClient.ListTasks, &metapb.ListTasksRequest{})
 	if err != nil {
 		return []views.Task{}, c.Explain("list tasks", err)
 	}
@@ -95,7 +95,7 @@ func (c *Client) Task(ctx context.Context, id string) (views.Task, error) {
 	if !recorded {
 		return c.scheduledTask(ctx, id)
 	}
-	reply, err := readAutomation(ctx, c, metapb.AutomationClient.ListTasks, &metapb.ListTasksRequest{Id: number})
+	reply, err := callAutomation(ctx, c, metapb.AutomationClient.ListTasks, &metapb.ListTasksRequest{Id: number})
 	switch {
 	case err != nil:
 		return views.Task{}, c.explainTask(id, err)
@@ -120,7 +120,7 @@ func (c *Client) CancelTask(ctx context.Context, id string) (views.Task, error) 
 		}
 		return views.Task{}, cmp.Or(err, Errorf(Refused, "cannot cancel the %s, because it would be due again at once; %s", t.Title, advice))
 	}
-	task, err := callAutomation(ctx, c, "tasks", metapb.AutomationClient.CancelTask, &metapb.CancelTaskRequest{Id: number})
+	task, err := callAutomation(ctx, c, metapb.AutomationClient.CancelTask, &metapb.CancelTaskRequest{Id: number})
 	return views.NewTask(task), c.explainTask(id, err)
 }
 

@@ -4,9 +4,6 @@ import (
 	"context"
 	"strconv"
 
-	"google.golang.org/grpc/codes"
-	"google.golang.org/grpc/status"
-
 	"pstorage/admin/size"
 	"pstorage/admin/views"
 	"pstorage/meta/fsm"
@@ -55,11 +52,8 @@ func (c *TenantLimitChange) Add(resource, text string) (err error) {
 // below it. It returns the result of TenantLimits.
 func (c *Client) SetTenantLimits(ctx context.Context, directory string, change TenantLimitChange) ([]views.TenantLimit, error) {
 	path := NamespacePath(directory)
-	_, err := callAutomation(ctx, c, "tenant limits", metapb.AutomationClient.SetTenantLimits,
+	_, err := callAutomation(ctx, c, metapb.AutomationClient.SetTenantLimits,
 		&metapb.SetTenantLimitsRequest{Path: path, Set: change.Set, Inherit: change.Inherit})
-	if status.Code(err) == codes.Unimplemented {
-		err = Errorf(Refused, "cannot set tenant limits; %w", fsm.ErrLevel)
-	}
 	if err != nil {
 		return nil, c.Explain(path, err)
 	}
@@ -72,9 +66,6 @@ func (c *Client) TenantLimits(ctx context.Context, directory string) (limits []v
 	path := NamespacePath(directory)
 	err := c.do(ctx, path, func(ctx context.Context, conn *Conn) error {
 		reply, err := conn.Automation.ListTenantLimits(ctx, &metapb.ListTenantLimitsRequest{Path: path})
-		if status.Code(err) == codes.Unimplemented { // an older leader has none
-			return nil
-		}
 		limits = views.Map(reply.GetLimits(), views.NewTenantLimit)
 		return err
 	})

@@ -43,9 +43,6 @@ func (c *Client) ListTrash(ctx context.Context, name string) ([]views.TrashEntry
 
 func (c *Client) trashPage(ctx context.Context, request *metapb.ListTrashRequest) (*metapb.ListTrashReply, error) {
 	reply, err := callTrash(ctx, c, metapb.TrashClient.ListTrash, request)
-	if status.Code(err) == codes.Unimplemented { // such a version has no trash
-		return nil, nil
-	}
 	return reply, c.Explain("list the trash", err)
 }
 
@@ -173,7 +170,7 @@ func (c *Client) PurgeTrash(ctx context.Context, p *PurgeTrashPlan) error {
 // that decides about purges, and assumes so if that fails.
 func trashIsTight(ctx context.Context, c *Client, volume string) bool {
 	reply, err := callTrash(unconditional(ctx), c, metapb.TrashClient.ForecastTrash, &metapb.ForecastTrashRequest{Path: NamespacePath(volume)})
-	return reply.GetLowOnSpace() || err != nil && status.Code(err) != codes.Unimplemented
+	return reply.GetLowOnSpace() || err != nil && status.Code(err) != codes.Unimplemented // 0.6 makes no forecast
 }
 
 // tightTrashWarning says that the trash cannot be relied on for some data.

@@ -89,10 +89,10 @@ func (c *Client) CreateVolume(ctx context.Context, name string, o VolumeOptions)
 	if err := checkVolumeSize(o.Size); err != nil {
 		return views.Volume{}, err
 	}
-	if err := c.checkLabels(ctx, o.Labels); err != nil {
+	if err := checkLabels(o.Labels); err != nil {
 		return views.Volume{}, err
 	}
-	id, err := c.chosenUUID(ctx, o.UUID)
+	id, err := chosenUUID(o.UUID)
 	if err == nil && o.RequireSpace {
 		err = c.requireSpace(ctx, name, o.Attributes)
 	}
@@ -292,7 +292,7 @@ func renameVolume(ctx context.Context, c *Client, from, to string) error {
 			_, err := conn.Client.Recall(ctx, &metapb.RecallRequest{Id: file.GetId()})
 			return err
 		})
-		if err == nil || status.Code(err) == codes.Unimplemented {
+		if err == nil {
 			file, err = c.lookup(ctx, from)
 		}
 	}

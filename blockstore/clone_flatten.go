@@ -391,7 +391,7 @@ func (f *flattener) reportDone() {
 			v.log.Info("volume flattened")
 			v.leaveParent()
 			return
-		case codes.FailedPrecondition, codes.NotFound, codes.Unimplemented:
+		case codes.FailedPrecondition, codes.NotFound:
 			f.telling.Store(false)
 			v.log.Warn("the metadata servers rejected the flattened volume", "error", err)
 			return

@@ -5,18 +5,13 @@ import (
 	"slices"
 	"time"
 
-	"google.golang.org/grpc/codes"
-	"google.golang.org/grpc/status"
-
 	"pstorage/internal/retry"
 	"pstorage/meta/metapb"
 )
 
 const (
-	// ordersBackoff is the pause before the client asks for orders again, or ordersUnknown if the
-	// leader does not support them.
+	// ordersBackoff is the pause before the client asks for orders again.
 	ordersBackoff = 100 * time.Millisecond
-	ordersUnknown = 5 * time.Second
 	// openingLimit is how long an order waits for its volume to be open, as the metadata servers
 	// may have granted the lease just now.
 	openingLimit = 2 * time.Second
@@ -35,11 +30,8 @@ type volumeOrder struct {
 // carries out the orders that come.
 func (c *Client) takeOrders(ctx context.Context) {
 	for ctx.Err() == nil {
-		wait := ordersBackoff
-		if status.Code(c.receiveOrders(ctx)) == codes.Unimplemented {
-			wait = ordersUnknown
-		}
-		_ = retry.Sleep(ctx, wait)
+		_ = c.receiveOrders(ctx) // the next stream follows, whatever has ended this one
+		_ = retry.Sleep(ctx, ordersBackoff)
 	}
 }
 

@@ -25,7 +25,6 @@ const (
 var (
 	errNotQuiesced  = errors.New("timed out waiting for in-flight writes or for chunks to be reconciled")
 	errHoldRefused  = errors.New("this client no longer holds the volume's lease")
-	errOldMetadata  = errors.New("the metadata servers do not support snapshots")
 	errVolumeClosed = errors.New("the volume is being closed")
 )
 
@@ -220,8 +219,6 @@ func (h *snapshotHold) awaitAnswer() (*metapb.HoldReply, error) {
 		case code == codes.FailedPrecondition, code == codes.NotFound:
 			v.loseLease("a snapshot was in progress: " + status.Convert(err).Message())
 			return nil, errHoldRefused
-		case code == codes.Unimplemented: // a cluster with such a metadata server takes no snapshots
-			return nil, errOldMetadata
 		}
 		v.warner.warn(v.log, "writes are paused until the metadata servers respond", "error", err)
 		v.sleep(backoff.NextBackOff())

@@ -4,17 +4,13 @@ import (
 	"context"
 	"time"
 
-	"google.golang.org/grpc/codes"
-	"google.golang.org/grpc/status"
-
 	"pstorage/blockstore/block"
 	"pstorage/internal/claim"
 	"pstorage/internal/retry"
 	"pstorage/meta/metapb"
 )
 
-// clusterClaims keeps claims in the metadata, where the front ends of all hosts find them. Metadata
-// servers below level 14 keep none.
+// clusterClaims keeps claims in the metadata, where the front ends of all hosts find them.
 type clusterClaims struct{ volumes *Volumes }
 
 // claimsOf returns nil for a catalog without a cluster.
@@ -29,18 +25,11 @@ func claimsOf(c block.Catalog) claim.Store {
 func (s clusterClaims) Find(ctx context.Context, c claim.Claim) (claim.Claim, error) {
 	c.Owner = claim.NewOwner()
 	reply, err := s.bind(ctx, c, true)
-	switch {
-	case err != nil:
+	if err != nil {
 		return claim.Claim{}, err
-	case reply.GetUnchanged():
-		c.Data, c.Owner = reply.GetRecorded(), reply.GetOwner()
-		return c, nil
-	case reply.GetRecorded() == "": // a leader of 0.5 has stored the claim instead
-		return claim.Claim{}, s.Remove(c)
 	}
-	c.Data = reply.GetRecorded() // it does not return the owner, so this one takes over
-	_, err = s.Add(ctx, c)
-	return c, err
+	c.Data, c.Owner = reply.GetRecorded(), reply.GetOwner()
+	return c, nil
 }
 
 // Add implements claim.Store.
@@ -53,9 +42,6 @@ func (s clusterClaims) bind(ctx context.Context, c claim.Claim, find bool) (*met
 	ctx, cancel := context.WithTimeout(ctx, rpcTimeout)
 	defer cancel()
 	reply, err := s.volumes.meta.BindNbdClient(ctx, &metapb.NbdBinding{Export: c.Name, Client: c.Client, Volume: c.Data, Owner: c.Owner, Find: find})
-	if status.Code(err) == codes.Unimplemented {
-		return &metapb.BindNbdClientReply{Unchanged: true}, nil
-	}
 	return reply, explain(err)
 }
 
@@ -76,8 +62,5 @@ func (s clusterClaims) unbind(c claim.Claim) error {
 	ctx, cancel := context.WithTimeout(context.Background(), rpcTimeout)
 	defer cancel()
 	_, err := s.volumes.meta.UnbindNbdClient(ctx, &metapb.NbdBinding{Export: c.Name, Client: c.Client, Owner: c.Owner})
-	if code := status.Code(err); code == codes.Unimplemented || code == codes.FailedPrecondition { // below level 14
-		return nil
-	}
 	return explain(err)
 }

@@ -58,22 +58,6 @@ func (m *olderMeta) UnbindNbdClient(_ context.Context, b *metapb.NbdBinding, _ .
 	return nil, m.claims.Remove(claim.Claim{Name: b.Export, Client: b.Client, Owner: b.Owner})
 }
 
-func TestClaimsAreFoundAndRemovedAtAnOlderLeader(t *testing.T) {
-	meta := &olderMeta{}
-	store, c := clusterClaims{&Volumes{meta: meta}}, claim.Claim{Name: "vm1", Client: "10.0.0.7", Data: "old", Owner: 1}
-	if found, err := store.Find(t.Context(), c); err != nil || found.Data != "" || meta.claims.Len() > 0 {
-		t.Fatalf("a reader finds %+v, and leaves %d claims: %v", found, meta.claims.Len(), err)
-	}
-	if _, err := store.Add(t.Context(), c); err != nil {
-		t.Fatal(err)
-	}
-	c.Data = "new"
-	found, err := store.Find(t.Context(), c)
-	if err != nil || found.Data != "old" || store.Remove(found) != nil || meta.claims.Len() > 0 {
-		t.Errorf("found %+v, and %d claims are left: %v", found, meta.claims.Len(), err)
-	}
-}
-
 // BindNbdClient stores nothing, as below level 14.
 func (*cluster) BindNbdClient(context.Context, *metapb.NbdBinding, ...grpc.CallOption) (*metapb.BindNbdClientReply, error) {
 	return &metapb.BindNbdClientReply{Unchanged: true}, nil

@@ -6,9 +6,6 @@ import (
 	"slices"
 	"strings"
 
-	"google.golang.org/grpc/codes"
-	"google.golang.org/grpc/status"
-
 	"pstorage/blockstore/block"
 	"pstorage/meta/metapb"
 	"pstorage/target/nbd"
@@ -190,7 +187,7 @@ func (x *NBDExports) admitted(ctx context.Context, e *metapb.Export, t exportedV
 	return t, nil
 }
 
-// records returns all registered exports. Older metadata servers have none.
+// records returns all registered exports.
 func (x *NBDExports) records(ctx context.Context) ([]*metapb.Export, error) {
 	rules, err := x.Volumes.exportRules(ctx, false)
 	return rules.GetExports(), err
@@ -202,9 +199,6 @@ func (v *Volumes) exportRules(ctx context.Context, withDisks bool) (*metapb.List
 	ctx, cancel := context.WithTimeout(ctx, rpcTimeout)
 	defer cancel()
 	reply, err := v.meta.ListExports(ctx, &metapb.ListExportsRequest{MaskedDisks: withDisks, KnowsMasks: true})
-	if status.Code(err) == codes.Unimplemented {
-		return nil, nil
-	}
 	return reply, explain(err)
 }
 

@@ -40,7 +40,7 @@ func (o openVolumes) registered(ctx context.Context, name string) (map[string]bo
 	ctx, cancel := context.WithTimeout(ctx, rpcTimeout)
 	defer cancel()
 	reply, err := o.registry.ListTargets(ctx, &targetpb.ListTargetsRequest{Name: name, KnowsMasks: true})
-	if code := status.Code(err); code == codes.Unimplemented || name != "" && (code == codes.NotFound || code == codes.InvalidArgument) {
+	if code := status.Code(err); name != "" && (code == codes.NotFound || code == codes.InvalidArgument) {
 		return nil, nil
 	}
 	names := map[string]bool{}

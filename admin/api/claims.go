@@ -48,7 +48,7 @@ func (c *caller) claims(ctx context.Context, name string) ([]Claim, error) {
 // replyWithClaims is volumeReply with the stale claims under a name.
 func (c *caller) replyWithClaims(ctx context.Context, v views.Volume, name string) *tagged[Volume] {
 	out := c.volumeReply(v)
-	all, _ := c.claims(ctx, name) // the change has succeeded, and older metadata servers list none
+	all, _ := c.claims(ctx, name) // the change has succeeded
 	out.Body.StaleClaims = slices.DeleteFunc(all, func(claim Claim) bool { return claim.State == views.ClaimCurrent })
 	return out
 }

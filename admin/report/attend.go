@@ -10,9 +10,7 @@ import (
 	"time"
 
 	"google.golang.org/grpc"
-	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/peer"
-	"google.golang.org/grpc/status"
 
 	"pstorage/internal/retry"
 	"pstorage/meta/metapb"
@@ -25,8 +23,6 @@ const (
 	// Failures in a row are a warning once they have outlasted an election, and then at intervals.
 	warnAfter = 12
 	warnEvery = 150
-	// olderPause is the pause if the metadata servers are of an earlier version.
-	olderPause = 10 * time.Minute
 	// goodbyeTime is how long the leader may take to see that this process ends.
 	goodbyeTime = 200 * time.Millisecond
 	// partSize is how much of a report goes into one message.
@@ -69,13 +65,11 @@ func (p *Process) attend(ctx context.Context, daemons metapb.DaemonsClient, log 
 			wait = firstPause
 		}
 		level := slog.LevelDebug
-		if p.failures++; p.failures%warnEvery == warnAfter && status.Code(err) != codes.Unimplemented {
+		p.failures++
+		if p.failures%warnEvery == warnAfter {
 			level = slog.LevelWarn
 		}
 		log.Log(ctx, level, "cannot register this daemon with the leader", "error", err)
-		if status.Code(err) == codes.Unimplemented {
-			wait = olderPause
-		}
 		_ = retry.Sleep(ctx, wait) // the loop ends with ctx
 		wait = retry.NextDelay(wait, firstPause, lastPause)
 	}

@@ -38,7 +38,7 @@ func (c Cluster) Read(ctx context.Context) (s State, err error) {
 	}
 	if c.Daemons != nil {
 		reply, err := c.Daemons.ListDaemons(ctx, &metapb.ListDaemonsRequest{})
-		if err != nil && status.Code(err) != codes.Unimplemented {
+		if err != nil {
 			return s, err
 		}
 		s.Daemons = reply.GetDaemons()

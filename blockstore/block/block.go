@@ -101,9 +101,8 @@ type Request struct {
 	// Buffer, if set, is the memory that the Data of a Write lie in. It spares a device a copy if a
 	// disk may still read the data after the request has completed.
 	Buffer Buffer
-	// Team, if set, is used in place of the one that Done returns.
-	//
-	// Deprecated: let Done implement ConnectionReader.
+	// Team, if set, is used in place of the one that Done returns. It is for the product's own devices
+	// that pass a request on. Other programs leave it nil.
 	Team *handoff.Team
 
 	// Done receives the request when it is complete.

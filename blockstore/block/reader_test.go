@@ -32,7 +32,7 @@ func TestTheTeamIsTheCompletersUnlessTheRequestHasOne(t *testing.T) {
 		want *handoff.Team
 	}{
 		"a connection's":                    {&Request{Done: reader}, &reader.pool},
-		"the deprecated field":              {&Request{Done: reader, Team: own}, own},
+		"its own":                           {&Request{Done: reader, Team: own}, own},
 		"a completer without a connection":  {&Request{Done: recorder{}}, nil},
 		"a completer that embeds a request": {itself.Request, nil},
 	} {

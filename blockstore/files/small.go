@@ -9,9 +9,6 @@ import (
 	"syscall"
 	"time"
 
-	"google.golang.org/grpc/codes"
-	"google.golang.org/grpc/status"
-
 	"pstorage/meta/metapb"
 )
 
@@ -70,22 +67,10 @@ func (n *inode) changeSmall(size int64, p []byte, offset int64) {
 	n.modified.Store(time.Now().UnixNano())
 }
 
-// register tells the leader that the file is open here, and returns its description. An older
-// leader keeps no such list.
+// register tells the leader that the file is open here, and returns its description.
 func (n *inode) register(ctx context.Context, in *metapb.OpenInodeRequest) (*metapb.OpenInodeReply, error) {
-	meta := n.c.cfg.Meta
 	in.Client = n.c.me
-	rep, err := meta.OpenInode(ctx, in)
-	if status.Code(err) != codes.Unimplemented {
-		return rep, err
-	}
-	i, err := meta.FindInode(ctx, &metapb.FindInodeRequest{Id: uint64(n.id)})
-	if err != nil || !in.Content || !i.Small {
-		return &metapb.OpenInodeReply{Inode: i}, err
-	}
-	read, err := meta.ReadContent(ctx, &metapb.ReadContentRequest{File: uint64(n.id)})
-	i.Small, i.Revision = read.GetSmall(), read.GetRevision()
-	return &metapb.OpenInodeReply{Inode: i, Content: read.GetContent()}, err
+	return n.c.cfg.Meta.OpenInode(ctx, in)
 }
 
 // fetch returns the file's description, and its content if it is small.

@@ -6,7 +6,6 @@ import (
 	"errors"
 	"time"
 
-	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/proto"
 
@@ -23,8 +22,6 @@ const (
 	// firstPause and lastPause bound the pause between two streams.
 	firstPause = 50 * time.Millisecond
 	lastPause  = 500 * time.Millisecond
-	// olderPause is the pause if the metadata servers are of an earlier version.
-	olderPause = 10 * time.Second
 )
 
 var (
@@ -44,15 +41,11 @@ func (a *Agent) heartbeat() {
 		if a.ctx.Err() != nil {
 			return
 		}
-		wait := backoff.NextBackOff()
-		if status.Code(err) == codes.Unimplemented {
-			wait = olderPause
-		}
 		if text := status.Convert(err).Message(); text != said {
 			a.log.Info("heartbeat to the leader failed", "error", err)
 			said = text
 		}
-		retry.Wait(a.ctx.Done(), wait)
+		retry.Wait(a.ctx.Done(), backoff.NextBackOff())
 	}
 }
 

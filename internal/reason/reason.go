@@ -76,13 +76,12 @@ func Status(err error) (out *status.Status) {
 	return out
 }
 
-// Restore makes errors.Is find the reasons of a gRPC error. path is the one that the request names,
-// if any.
-func Restore(err error, path string) error { return with(err, codesOf(err, path)) }
+// Restore makes errors.Is find the reasons of a gRPC error.
+func Restore(err error) error { return with(err, codesOf(err)) }
 
 // Keep returns err with the reasons of the error that it replaces. The text and the gRPC status
 // remain those of err.
-func Keep(err, replaced error) error { return with(err, codesOf(replaced, "")) }
+func Keep(err, replaced error) error { return with(err, codesOf(replaced)) }
 
 type hasStatus interface{ GRPCStatus() *status.Status }
 
@@ -116,7 +115,7 @@ func with(err error, codes []string) error {
 	return &carrier{err, codes}
 }
 
-func codesOf(err error, path string) (all []string) {
+func codesOf(err error) (all []string) {
 	walk(err, func(e error) {
 		switch e := e.(type) {
 		case *sentinel:
@@ -126,20 +125,17 @@ func codesOf(err error, path string) (all []string) {
 		case statusCarrier:
 			all = append(all, e.codes...)
 		case hasStatus:
-			all = append(all, received(e.GRPCStatus(), path)...)
+			all = append(all, received(e.GRPCStatus())...)
 		}
 	})
 	return all
 }
 
-func received(s *status.Status, path string) (all []string) {
+func received(s *status.Status) (all []string) {
 	for _, d := range s.Details() {
 		if info, is := d.(*errdetails.ErrorInfo); is && info.Domain == domain {
 			all = append(all, info.Reason)
 		}
-	}
-	if len(all) == 0 {
-		return recognize(s.Code(), s.Message(), path)
 	}
 	return all
 }

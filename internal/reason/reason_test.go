@@ -18,7 +18,7 @@ var (
 
 func TestReasonsSurviveACallAndRewording(t *testing.T) {
 	sent := Status(fmt.Errorf("busy: %w", errIDTaken))
-	received := Restore(status.FromProto(sent.Proto()).Err(), "")
+	received := Restore(status.FromProto(sent.Proto()).Err())
 	if s := status.Convert(received); s.Code() != codes.AlreadyExists || s.Message() != "busy: taken" {
 		t.Errorf("received %v", s)
 	}
@@ -28,26 +28,25 @@ func TestReasonsSurviveACallAndRewording(t *testing.T) {
 	}
 	for _, err := range []error{received, reworded, Keep(errors.New("never restored"), sent.Err())} {
 		if !errors.Is(err, errIDTaken) || !errors.Is(err, errTaken) || errors.Is(err, errBusy) {
-			t.Errorf("%v has the reasons %v", err, codesOf(err, ""))
+			t.Errorf("%v has the reasons %v", err, codesOf(err))
 		}
 	}
-	if errors.Is(Restore(Status(errTaken).Err(), ""), errIDTaken) || Status(errors.New("taken")) != nil || Keep(nil, errBusy) != nil {
+	if errors.Is(Restore(Status(errTaken).Err()), errIDTaken) || Status(errors.New("taken")) != nil || Keep(nil, errBusy) != nil {
 		t.Error("a reason has appeared from nowhere")
 	}
 }
 
-func TestAReasonThatWasSentOverridesTheMessage(t *testing.T) {
-	err := Status(fmt.Errorf("%w: directory is not empty", errBusy)).Err()
-	if got := codesOf(err, ""); len(got) != 1 || got[0] != "TEST_BUSY" {
+func TestAMessageThatWasReceivedGivesNoReason(t *testing.T) {
+	if got := codesOf(status.Error(codes.FailedPrecondition, "/d: directory is not empty")); got != nil {
 		t.Errorf("got %q", got)
 	}
 }
 
-// olderRefusals are messages of version 0.4. NAME stands for a name that a user has chosen.
-var olderRefusals = map[string]string{
-	"/NAME: snapshot NAME: protected against deletion; unprotect it first":                                       "PROTECTED",
-	"/NAME: snapshot NAME: " + hasClones + ": /NAME, /NAME":                                                      "CLONED",
-	"/NAME: " + hasClones + ": /NAME":                                                                            "CLONED",
+// storedRefusals are messages that tasks have stored. NAME stands for a name that a user has chosen.
+var storedRefusals = map[string]string{
+	"/NAME: snapshot NAME: protected against deletion; unprotect it first": "PROTECTED",
+	"snapshot NAME: " + hasClones + ": /NAME, /NAME":                       "CLONED",
+	hasClones + ": /NAME": "CLONED",
 	"snapshot NAME: " + hasClones + ": LUN 1 of target iqn.t":                                                    "CLONED",
 	"quota exceeded: cannot add 2 bytes to directory /NAME, which uses 1 bytes of its quota of 2 bytes":          "QUOTA",
 	"/NAME: directory is not empty":                                                                              "NOT_EMPTY",
@@ -66,33 +65,19 @@ var olderRefusals = map[string]string{
 	"the name /NAME is in use by the NBD export e, which allows more; remove the export, or choose another name": "IN_USE",
 }
 
-func TestNoNameGivesAnOlderRefusalAnotherReason(t *testing.T) {
+func TestNoNameGivesAStoredRefusalAnotherReason(t *testing.T) {
 	names := []string{"v", "quota exceeded", "in use"}
-	for message := range olderRefusals {
+	for message := range storedRefusals {
 		name := strings.NewReplacer("NAME", "x", "/", "").Replace(message)
 		names = append(names, name, "x: "+name)
 	}
-	for template, want := range olderRefusals {
+	for template, want := range storedRefusals {
 		for _, name := range names {
 			message := strings.ReplaceAll(template, "NAME", name)
-			got := strings.Join(codesOf(status.Error(codes.FailedPrecondition, message), "/"+name), " ")
+			got := strings.Join(codesOf(Recorded(errors.New(message))), " ")
 			if hidden := got == "" && strings.Contains(name, hasClones); got != want && !hidden {
 				t.Errorf("%s: got %q, want %q", message, got, want)
 			}
-		}
-	}
-}
-
-func TestOlderMessagesCountOnlyWithTheirStatus(t *testing.T) {
-	for err, want := range map[error]string{
-		status.Error(codes.AlreadyExists, "UUID 1 already exists: it belongs to a newer volume"):                  "UUID_EXISTS EXISTS",
-		status.Error(codes.AlreadyExists, "/UUID 1: already exists"):                                              "",
-		status.Error(codes.Unavailable, "8 scrubs are running already; try again later"):                          "LATER",
-		status.Error(codes.Internal, "/d: directory is not empty"):                                                "",
-		Recorded(errors.New("restore v: cannot add 2MiB to directory d, which uses 1.5MiB of its quota of 2MiB")): "QUOTA",
-	} {
-		if got := strings.Join(codesOf(err, ""), " "); got != want {
-			t.Errorf("%v: got %q, want %q", err, got, want)
 		}
 	}
 }

@@ -4,6 +4,8 @@ import (
 	"context"
 
 	"google.golang.org/grpc"
+
+	"pstorage/internal/reason"
 )
 
 // At returns a connection for calls that the server at a client address is to answer itself,
@@ -21,7 +23,7 @@ func (d *direct) Invoke(ctx context.Context, method string, args, reply any, opt
 	if err != nil {
 		return err
 	}
-	return restore(conn.Invoke(ctx, method, args, reply, opts...), args)
+	return reason.Restore(conn.Invoke(ctx, method, args, reply, opts...))
 }
 
 // NewStream implements grpc.ClientConnInterface.

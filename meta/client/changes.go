@@ -10,9 +10,7 @@ import (
 	"google.golang.org/grpc/metadata"
 	"google.golang.org/grpc/peer"
 	"google.golang.org/grpc/status"
-	"google.golang.org/protobuf/proto"
 
-	"pstorage/meta/metapb"
 	"pstorage/meta/raft/requestid"
 )
 
@@ -32,10 +30,8 @@ func (c *Client) change(ctx context.Context, method string, args, reply any, opt
 				request.Unanswered(sent)
 			}
 		case request.InDoubt() && !requestid.Checked(trailer) && !requestid.Converges(method):
-			return status.Errorf(codes.Unknown, "the outcome is unknown: a reply was lost, and the metadata servers cannot "+
-				"recognize a repeated request until all are upgraded; check whether the change took effect (the retry "+
-				"failed with: %s)",
-				status.Convert(err).Message())
+			return status.Errorf(codes.Unknown, "the outcome is unknown: a reply was lost; "+
+				"check whether the change took effect (the retry failed with: %s)", status.Convert(err).Message())
 		}
 		return err
 	})
@@ -45,21 +41,4 @@ func (c *Client) change(ctx context.Context, method string, args, reply any, opt
 func interrupted(err error) bool {
 	code := status.Code(err)
 	return code == codes.Unavailable || code == codes.Canceled || code == codes.DeadlineExceeded
-}
-
-// pinnedRemove makes Remove name the volume by its identity. Servers that do not know request IDs
-// would otherwise let a repeat remove a new volume of the same name.
-type pinnedRemove struct{ metapb.MetaClient }
-
-// Remove removes the volume that has the name when the call begins.
-func (c *pinnedRemove) Remove(ctx context.Context, in *metapb.RemoveRequest, opts ...grpc.CallOption) (*metapb.RemoveReply, error) {
-	if in.Identity == 0 {
-		info, err := c.MetaClient.Lookup(ctx, &metapb.LookupRequest{Path: in.Path}, opts...)
-		if err != nil {
-			return nil, err
-		}
-		in = proto.CloneOf(in)
-		in.Identity = info.GetIdentity()
-	}
-	return c.MetaClient.Remove(ctx, in, opts...)
 }

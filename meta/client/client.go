@@ -168,7 +168,7 @@ func New(addrs []string, options ...Option) (*Client, error) {
 		o(c)
 	}
 	c.alive, c.end = context.WithCancel(context.Background())
-	c.MetaClient = &pinnedRemove{metapb.NewMetaClient(c)}
+	c.MetaClient = metapb.NewMetaClient(c)
 	c.FilesClient = metapb.NewFilesClient(c)
 	c.ChunkServersClient = metapb.NewChunkServersClient(c)
 	c.EventsClient = metapb.NewEventsClient(c)

@@ -19,19 +19,11 @@ import (
 // Invoke makes a unary call, and repeats it until a leader has answered or the context has ended.
 func (c *Client) Invoke(ctx context.Context, method string, args, reply any, opts ...grpc.CallOption) error {
 	if requestid.Covers(method) {
-		return restore(c.change(ctx, method, args, reply, opts), args)
+		return reason.Restore(c.change(ctx, method, args, reply, opts))
 	}
-	return restore(c.repeat(ctx, func(ctx context.Context, conn *grpc.ClientConn) error {
+	return reason.Restore(c.repeat(ctx, func(ctx context.Context, conn *grpc.ClientConn) error {
 		return conn.Invoke(ctx, method, args, reply, opts...)
-	}), args)
-}
-
-// restore makes errors.Is find the reasons for which a server has refused a request.
-func restore(err error, request any) error {
-	if named, is := request.(interface{ GetPath() string }); is {
-		return reason.Restore(err, named.GetPath())
-	}
-	return reason.Restore(err, "")
+	}))
 }
 
 // repeat makes one attempt after the other. It follows a hint at once, and pauses after each full

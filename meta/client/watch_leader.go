@@ -12,6 +12,7 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
+	"pstorage/internal/reason"
 	"pstorage/internal/retry"
 	"pstorage/meta/metapb"
 	"pstorage/meta/raft/position"
@@ -267,5 +268,5 @@ func (s *stream) RecvMsg(m any) error {
 		hint, _ := notLeader(err)
 		s.client.missed(s.address, hint)
 	}
-	return restore(err, nil)
+	return reason.Restore(err)
 }

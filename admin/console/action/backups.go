@@ -2,14 +2,11 @@ package action
 
 import (
 	"context"
-	"errors"
 
 	"golang.org/x/sync/semaphore"
 
 	"pstorage/admin"
-	"pstorage/admin/size"
 	"pstorage/admin/views"
-	"pstorage/meta/fsm"
 )
 
 // transfers limits the actions that have a repository open, since its key derivation and buffers
@@ -53,13 +50,7 @@ func offerRepositories(ctx context.Context, c *admin.Client, f *Form) error {
 
 func backUp(ctx context.Context, t *task) error {
 	started, err := t.admin.StartBackup(ctx, t.text(repository.Name), t.text("volume"))
-	if !errors.Is(err, fsm.ErrLevel) {
-		return t.handOver(started.ID, err)
-	}
-	return t.duringUpgrade(ctx, func(r *admin.Repository) error {
-		_, err := t.admin.CreateBackups(ctx, r, []string{t.text("volume")}, admin.CreateBackupOptions{Progress: t.transferProgress})
-		return t.result(err, "backed up %s", t.text("volume"))
-	})
+	return t.handOver(started.ID, err)
 }
 
 func restore(ctx context.Context, t *task) error {
@@ -69,32 +60,5 @@ func restore(ctx context.Context, t *task) error {
 	to, cluster := t.text("name"), t.text("cluster")
 	started, err := t.admin.StartRestore(ctx, t.text(repository.Name), t.text("backup"), admin.StartRestoreOptions{To: to, Cluster: cluster})
 	transfers.Release(1)
-	if !errors.Is(err, fsm.ErrLevel) {
-		return t.handOver(started.ID, err)
-	}
-	return t.duringUpgrade(ctx, func(r *admin.Repository) error {
-		restored, err := t.admin.RestoreBackup(ctx, r, t.text("backup"), admin.RestoreOptions{To: to, Cluster: cluster, Progress: t.transferProgress})
-		return t.result(err, "restored %s to %s", restored.Backup.At(), restored.Volume)
-	})
-}
-
-// duringUpgrade transfers data in the console's process, for a cluster whose metadata level has no
-// tasks for that yet. It waits for its turn, and opens the repository of the form.
-func (t *task) duringUpgrade(ctx context.Context, use func(*admin.Repository) error) error {
-	t.progress("waiting for other backups and restores of this console")
-	if err := transfers.Acquire(ctx, 1); err != nil {
-		return err
-	}
-	defer transfers.Release(1)
-	t.progress("opening the repository")
-	r, err := t.admin.OpenRegistered(ctx, t.text(repository.Name))
-	if err != nil {
-		return err
-	}
-	defer r.Close()
-	return use(r)
-}
-
-func (t *task) transferProgress(p admin.BackupProgress) {
-	t.progress("%s: %d%% of %s", p.Volume, 100*p.Position/max(p.Size, 1), size.Format(uint64(p.Size)))
+	return t.handOver(started.ID, err)
 }

@@ -412,19 +412,3 @@ func (m oldLevel) Members(ctx context.Context, in *metapb.MembersRequest, _ ...g
 	}
 	return reply, err
 }
-
-func TestBackupsAndRestoresNeedNoTasksDuringAnUpgrade(t *testing.T) {
-	s := &session{T: t, cluster: admintest.Start(t, 1), done: map[string]bool{}}
-	config := admin.Config{Root: t.TempDir(), Dial: func(options ...client.Option) (*admin.Conn, error) {
-		conn, err := s.cluster.Dial(options...)
-		if err == nil {
-			conn.Meta = oldLevel{conn.Meta}
-		}
-		return conn, err
-	}}
-	s.dialogs = newDialogs(t, func(string) admin.Config { return config })
-	s.createData()
-	s.cluster.Register("local", "secret")
-	s.do(step{form: "backup?volume=db", says: "backed up db"})
-	s.do(step{form: "restore?backup=db@latest&name=again", says: "to again"})
-}

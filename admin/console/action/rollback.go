@@ -13,7 +13,6 @@ import (
 	"pstorage/admin/views"
 	"pstorage/internal/english"
 	"pstorage/internal/nvmeterms"
-	"pstorage/meta/fsm"
 )
 
 // lunTimeout limits each change of a LUN's state. Stopping the dialog does not interrupt those.
@@ -26,7 +25,6 @@ type rollback struct {
 	target     *views.Target // nil: the volume is not a LUN
 	lun        views.LUN
 	initiators []string // that are logged in and see the LUN
-	temporary  bool     // the cluster brings the LUN online if this process dies
 }
 
 func planRollback(ctx context.Context, c *admin.Client, snapshot string) (r rollback, err error) {
@@ -169,17 +167,12 @@ func (r rollback) apply(ctx context.Context, t *task) error {
 }
 
 // takeOffline waits for its answer, so that the request cannot take effect after bringOnline.
-func (r *rollback) takeOffline(ctx context.Context, t *task) error {
+func (r rollback) takeOffline(ctx context.Context, t *task) error {
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), lunTimeout)
 	defer cancel()
 	t.progress("taking LUN %d offline", r.lun.Number)
 	o := admin.SetLUNOptions{Offline: new(true), Temporary: true, Revision: r.target.Revision}
 	_, err := t.admin.SetLUN(ctx, r.target.IQN, r.lun.Number, o)
-	if errors.Is(err, fsm.ErrLevel) { // during an upgrade, only bringOnline ends the state
-		o.Temporary = false
-		_, err = t.admin.SetLUN(ctx, r.target.IQN, r.lun.Number, o)
-	}
-	r.temporary = o.Temporary
 	return err
 }
 
@@ -192,13 +185,11 @@ func (r rollback) bringOnline(ctx context.Context, t *task) error {
 		if !lun.Offline || lun.Number != r.lun.Number { // it was not taken offline, or another user has changed it
 			return nil
 		}
-		now, err = t.admin.SetLUN(ctx, now.IQN, lun.Number, admin.SetLUNOptions{Offline: new(false), Temporary: r.temporary})
+		now, err = t.admin.SetLUN(ctx, now.IQN, lun.Number, admin.SetLUNOptions{Offline: new(false), Temporary: true})
 	}
 	switch _, lun := lunOf([]views.Target{now}, r.lun.Volume); {
-	case err != nil && r.temporary:
-		return fmt.Errorf("LUN %d of %s may still be offline; the cluster brings it online within a minute: %w", r.lun.Number, r.target.IQN, err)
 	case err != nil:
-		return fmt.Errorf("LUN %d of %s may still be offline; bring it online on the target's page: %w", r.lun.Number, r.target.IQN, err)
+		return fmt.Errorf("LUN %d of %s may still be offline; the cluster brings it online within a minute: %w", r.lun.Number, r.target.IQN, err)
 	case lun.Offline:
 		return t.result(nil, "LUN %d of %s stays offline, because another user has taken it offline", r.lun.Number, now.IQN)
 	}

@@ -157,12 +157,3 @@ func TestARollbackKeepsAnAdministratorsLUNOffline(t *testing.T) {
 		t.Errorf("before the dialog: %+v, %+v", lun, state)
 	}
 }
-
-func TestARollbackOfALUNWorksDuringAnUpgrade(t *testing.T) {
-	s := newLUNSession(t, fsm.TemporaryOfflineLevel-1)
-	_, before := s.lun()
-	state := s.rollBack(nil)
-	if lun, id := s.lun(); !state.Succeeded() || lun.Offline || id == before {
-		t.Errorf("%+v, %+v", lun, state)
-	}
-}

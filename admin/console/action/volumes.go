@@ -2,14 +2,12 @@ package action
 
 import (
 	"context"
-	"errors"
 	"slices"
 	"strings"
 
 	"pstorage/admin"
 	"pstorage/admin/attr"
 	"pstorage/admin/size"
-	"pstorage/meta/fsm"
 )
 
 var deferral = Field{Name: "defer", Label: "Delete even if it has clones", Flag: "--defer", Kind: Check, Optional: true,
@@ -109,11 +107,7 @@ func recoverPacked(ctx context.Context, t *task) error {
 
 func flattenVolume(ctx context.Context, t *task) error {
 	started, err := t.admin.StartFlatten(ctx, t.text("volume"))
-	if !errors.Is(err, fsm.ErrLevel) {
-		return t.handOver(started.ID, err)
-	}
-	v, err := t.admin.Flatten(ctx, t.text("volume"), admin.FlattenOptions{}) // the cluster has no tasks until it is upgraded
-	return t.result(err, "flattened %s", v.Name)
+	return t.handOver(started.ID, err)
 }
 
 func measureVolume(ctx context.Context, t *task) error {

@@ -3,7 +3,6 @@ package backupops
 import (
 	"cmp"
 	"context"
-	"errors"
 	"path"
 	"slices"
 	"strings"
@@ -15,9 +14,6 @@ import (
 	"pstorage/meta/fsm"
 	"pstorage/meta/metapb"
 )
-
-// ErrNoCaptures is the error of Cluster.Capture if the leader is too old for it.
-var ErrNoCaptures = errors.New("files cannot be captured until all metadata servers are upgraded")
 
 // Selection is what a run backs up.
 type Selection struct {
@@ -46,9 +42,6 @@ func (run *Run) capture(ctx context.Context, s Selection) {
 		return
 	}
 	reply, err := run.cluster.Capture(ctx, request)
-	if errors.Is(err, ErrNoCaptures) { // such a leader reports no files either
-		return
-	}
 	directories := fsm.Outermost(s.Directories)
 	if err != nil {
 		run.failCapture(directories, selected, err)

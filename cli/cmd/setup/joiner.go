@@ -16,8 +16,6 @@ import (
 	"pstorage/cli/invite"
 	"pstorage/cli/plan"
 	"pstorage/cli/provision"
-	"pstorage/meta/fsm"
-	"pstorage/meta/metapb"
 	"pstorage/meta/trust"
 )
 
@@ -30,7 +28,6 @@ type joiner struct {
 	roles         trust.Roles
 	authenticated bool        // the cluster accepts this host's certificate
 	members       []views.MDS // known only if authenticated
-	oldCluster    bool        // it would give a vote to every metadata server
 	mds           *metadataServer
 	hasDisks      bool   // the host has or gets chunk servers
 	server        string // a metadata server that the host reaches
@@ -112,14 +109,8 @@ func (j *joiner) askCluster(ctx context.Context, own *trust.Credentials) (err er
 }
 
 func (j *joiner) readMembers(ctx context.Context) (err error) {
-	if j.members, err = j.env.Admin().MetadataServers(ctx); err != nil {
-		return err
-	}
-	return j.env.Admin().Call(ctx, func(ctx context.Context, conn *admin.Conn) error {
-		reply, err := conn.Meta.Members(ctx, &metapb.MembersRequest{})
-		j.oldCluster = reply.GetLevel() < fsm.HostsLevel
-		return err
-	})
+	j.members, err = j.env.Admin().MetadataServers(ctx)
+	return err
 }
 
 // checkRequest refuses flags that the host's roles or the cluster rule out.
@@ -157,7 +148,7 @@ func (j *joiner) mayCreateServer() bool {
 
 // serverLimit is the number of metadata servers from which this host gets none.
 func (j *joiner) serverLimit() int {
-	if j.hasDisks && !j.oldCluster {
+	if j.hasDisks {
 		return wantedServers + maxStandbys
 	}
 	return wantedServers

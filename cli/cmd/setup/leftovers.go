@@ -79,7 +79,7 @@ func (j *joiner) checkNotDropped(ctx context.Context, dirs []string) error {
 // its disks with it. A member may be in the middle of a rotation, which stat reports.
 func (j *joiner) checkKey(ctx context.Context) error {
 	store := diskkey.Of(j.env, j.env.Cluster)
-	if !store.Exists() || j.oldCluster || j.isMember() || inHA(ctx, j.env) {
+	if !store.Exists() || j.isMember() || inHA(ctx, j.env) {
 		return nil
 	}
 	known, err := j.env.Admin().DiskKeys(ctx)

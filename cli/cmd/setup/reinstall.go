@@ -58,7 +58,7 @@ func (j *joiner) findPredecessor(ctx context.Context, own *trust.Credentials) er
 		isOwn := func(s host.Service) bool { return s.Kind == string(r.Role) && s.ID == r.ID } // from an interrupted attempt
 		return r.ClusterID != own.Identity.Cluster || slices.ContainsFunc(services, isOwn)
 	})
-	if len(residents) == 0 || j.oldCluster {
+	if len(residents) == 0 {
 		return nil
 	}
 	me, err := j.env.Admin().ThisHost()

@@ -365,7 +365,7 @@ func TestSecretsThatCannotBeDecryptedAreReportedAsLost(t *testing.T) {
 	inSite(t, func(s *site) {
 		r := &fsmpb.BackupRepository{Name: "foreign", Id: "foreign", Location: "/foreign", Sealed: []byte("under another key")}
 		s.must(s.Propose(t.Context(), &fsmpb.Command{Command: &fsmpb.Command_SetBackupRepository{SetBackupRepository: &fsmpb.SetBackupRepository{Repository: r}}}))
-		if _, err := s.service.GetBackupAccess(t.Context(), &metapb.GetBackupAccessRequest{Name: r.Name}); !errors.Is(reason.Restore(err, ""), ErrSecretsLost) {
+		if _, err := s.service.GetBackupAccess(t.Context(), &metapb.GetBackupAccessRequest{Name: r.Name}); !errors.Is(reason.Restore(err), ErrSecretsLost) {
 			t.Errorf("got %v", err)
 		}
 	})

@@ -35,9 +35,9 @@ const (
 	leaveTimeout      = 500 * time.Millisecond
 	// stopTimeout is how long Run waits for its jobs to stop. One may hang in an unresponsive mount.
 	stopTimeout = 5 * time.Second
-	// unsupportedPause is the interval between polls while the leader is too old to have jobs.
-	unsupportedPause = 20 * time.Second
-	maxError         = 1000
+	// refusedPause is the interval between polls while this host may not run jobs.
+	refusedPause = 20 * time.Second
+	maxError     = 1000
 	// defaultTimeout is the Timeout of a handler that has none.
 	defaultTimeout = 15 * time.Minute
 	// stalledShare is the part of its Timeout after which a job is reported as stalled.
@@ -112,8 +112,8 @@ func (w *worker) poll(ctx context.Context) time.Duration {
 	limited, cancel := context.WithTimeout(ctx, pollTimeout)
 	defer cancel()
 	reply, err := w.Poll(limited, request)
-	if code := status.Code(err); len(w.jobs) == 0 && (code == codes.Unimplemented || code == codes.PermissionDenied) {
-		return unsupportedPause
+	if len(w.jobs) == 0 && status.Code(err) == codes.PermissionDenied {
+		return refusedPause
 	} else if err != nil {
 		return heartbeatInterval
 	}

@@ -4,12 +4,10 @@ import (
 	"regexp"
 	"strings"
 	"sync"
-
-	"google.golang.org/grpc/codes"
 )
 
-// Leaders up to version 0.4 send only a message. This file recognizes those of their messages on
-// which a caller depends, so its texts are frozen.
+// A task stores only the message of its error. This file recognizes the messages on which a caller
+// depends, so its texts are frozen.
 //
 // A name can contain any of these texts. Each pattern is therefore anchored to the start or the end
 // of the message, where the server has put its own words. A name can at most hide a reason.
@@ -54,20 +52,12 @@ var (
 
 // Recorded restores the reason of a refusal of which only the message was stored.
 func Recorded(refusal error) error {
-	return with(refusal, recognize(codes.FailedPrecondition, refusal.Error(), ""))
+	return with(refusal, recognize(refusal.Error()))
 }
 
-// recognize returns the reasons of a message that has come without them.
-func recognize(status codes.Code, message, path string) []string {
-	switch {
-	case status == codes.AlreadyExists && strings.HasPrefix(message, "UUID "): // a path begins with a slash
-		return []string{"UUID_EXISTS", "EXISTS"}
-	case status == codes.Unavailable && strings.HasSuffix(message, "; try again later"):
-		return []string{"LATER"}
-	case status != codes.FailedPrecondition:
-		return nil
-	}
-	if message = strings.TrimPrefix(message, path+": "); strings.Contains(message, hasClones) {
+// recognize returns the reasons of a stored message.
+func recognize(message string) []string {
+	if strings.Contains(message, hasClones) {
 		if clonedPattern().MatchString(message) {
 			return []string{"CLONED"}
 		}
