@@ -79,49 +79,32 @@ func (c *Client) changeMirror(ctx context.Context, what string, change *mirrorpb
 }
 
 // CreateMirror starts to replicate volumes, files and directories to a peer as one group.
-// Until both clusters are upgraded, a directory stands for the volumes that are below it now.
 func (c *Client) CreateMirror(ctx context.Context, name, peer string, volumes []string, o MirrorSettings) (views.Mirror, error) {
 	if _, err := c.MirrorPeer(ctx, peer); err != nil {
 		return views.Mirror{}, err
 	}
-	create := &mirrorpb.Change_Create{Name: name, Peer: peer, Settings: o.apply(&mirrorpb.Settings{Interval: int64(DefaultMirrorInterval / time.Second)})}
-	if err := c.selectMirrored(ctx, create, volumes); err != nil {
+	paths, err := mirroredPaths(volumes)
+	if err != nil {
 		return views.Mirror{}, err
 	}
+	settings := o.apply(&mirrorpb.Settings{Interval: int64(DefaultMirrorInterval / time.Second)})
+	create := &mirrorpb.Change_Create{Name: name, Peer: peer, Paths: paths, Settings: settings, Trees: true}
 	s, err := c.changeMirror(ctx, "create mirror "+name, &mirrorpb.Change{Mirror: mirror.NewID(), Step: &mirrorpb.Change_Create_{Create: create}})
 	return views.NewMirror(s), err
 }
 
-// selectMirrored sets the paths of a new mirror, and the format that both sites know. If the peer
-// is unreachable, a mirror of volumes starts with the older format, and changes it later.
-func (c *Client) selectMirrored(ctx context.Context, create *mirrorpb.Change_Create, names []string) (err error) {
-	directories := false
+// mirroredPaths returns the paths of a new mirror, each once.
+func mirroredPaths(names []string) (paths []string, _ error) {
 	for _, name := range names {
 		file, err := volumePath(name)
 		if err != nil {
-			return Errorf(Invalid, "%q cannot be mirrored: a mirror cannot follow the root directory; name the directories and volumes in it", name)
+			return nil, Errorf(Invalid, "%q cannot be mirrored: a mirror cannot follow the root directory; name the directories and volumes in it", name)
 		}
-		f, _ := c.lookup(ctx, file) // the creation reports what is missing
-		directories = directories || f.GetDirectory()
-		if !slices.Contains(create.Paths, file) {
-			create.Paths = append(create.Paths, file)
+		if !slices.Contains(paths, file) {
+			paths = append(paths, file)
 		}
 	}
-	create.Trees, err = c.MirrorSite().BothKnowTrees(ctx, create.Peer)
-	if _, unreachable := errors.AsType[*mirror.PeerError](err); unreachable {
-		create.Trees = directories
-		return nil
-	}
-	if err != nil || create.Trees {
-		return c.explainMirror("create mirror "+create.Name, err)
-	}
-	c.notify(Warning, "until all hosts of both clusters are upgraded, the mirror does not replicate renames and settings, "+
-		"and a mount cannot resize its files")
-	if directories {
-		c.notify(Warning, "the mirror has only the volumes that are in the directory now")
-	}
-	create.Paths, err = c.groupPaths(ctx, names)
-	return err
+	return paths, nil
 }
 
 // SetMirror changes the settings of a mirror. The secondary gets them with the next point.

@@ -112,15 +112,6 @@ func (c mirrorCluster) Change(ctx context.Context, change *mirrorpb.Change) (rep
 	return reply, err
 }
 
-func (c mirrorCluster) Snapshot(ctx context.Context, s *mirrorpb.Status, point []byte) error {
-	request := &metapb.SnapshotRequest{Name: mirrorpb.SnapshotName(point), Description: metapb.MirrorDescription}
-	for i, v := range s.Volumes {
-		request.Paths, request.Ids = append(request.Paths, v.Path), append(request.Ids, s.Mirror.SnapshotID(point, i))
-	}
-	_, err := c.takeSnapshots(ctx, request)
-	return err
-}
-
 func (c mirrorCluster) Read(ctx context.Context, path string, snapshot, since []byte) (s backup.Source, _ func() error, err error) {
 	client, err := c.BlockClient()
 	if err != nil {

@@ -17,6 +17,7 @@ import (
 	"google.golang.org/grpc/status"
 
 	"pstorage/backup/mirror/peerpb"
+	"pstorage/internal/release"
 	"pstorage/internal/retry"
 	"pstorage/meta/mirrorpb"
 )
@@ -40,10 +41,7 @@ type link struct {
 	peerpb.PeerClient
 	peer string
 
-	generation uint64 // of the mirror that the peer has last described
-	knowsTrees bool
-	usesTrees  bool // for that mirror
-	encrypts   bool // it requires encryption at rest
+	encrypts bool // it requires encryption at rest
 }
 
 // call connects to the first address that answers. The order is random, so that a host that accepts
@@ -111,10 +109,12 @@ func ask[In, Out any](ctx context.Context, l *link, method func(context.Context,
 // describe returns the peer's summary of a mirror, or nil if the peer does not have the mirror yet.
 func (l *link) describe(ctx context.Context, m *mirrorpb.Mirror) (*mirrorpb.Summary, error) {
 	reply, err := ask(ctx, l, l.Describe, &peerpb.Summary{Mirror: m.Id, Summary: m.Summary(), Error: m.Error})
+	if err == nil && !reply.KnowsTrees {
+		err = l.failure(refusef("it is %v; upgrade all of its hosts", release.ErrTooOld))
+	}
 	if err == nil && reply.Summary == nil && m.Base != nil {
 		err = l.failure(refusef("mirror %s no longer exists there; remove it at this site too", m.Name))
 	}
-	l.generation, l.knowsTrees, l.usesTrees = reply.GetGeneration(), reply.GetKnowsTrees(), reply.GetUsesTrees()
 	l.encrypts = reply.GetRequiresEncryption()
 	return reply.GetSummary(), err
 }

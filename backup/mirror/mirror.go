@@ -51,8 +51,6 @@ type Cluster interface {
 	Change(ctx context.Context, c *mirrorpb.Change) (*mirrorpb.Status, error)
 	// Tree returns nil if the mirror does not have the point.
 	Tree(ctx context.Context, id, point []byte) (*mirrorpb.Tree, error)
-	// Snapshot takes the snapshots of a new point of a mirror without trees.
-	Snapshot(ctx context.Context, s *mirrorpb.Status, point []byte) error
 	// Read opens a snapshot, with its changes since another one unless that is nil.
 	Read(ctx context.Context, path string, snapshot, since []byte) (source backup.Source, close func() error, err error)
 	// Open takes the lease of a volume with a ticket. It asks the holder to give way, and fails if

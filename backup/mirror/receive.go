@@ -89,9 +89,6 @@ func (r *reception) expected(ctx context.Context, p *mirrorpb.Peer) (*mirrorpb.S
 	if r.request.Volume >= uint32(len(incoming.GetPoint().GetSizes())) || !bytes.Equal(incoming.Point.Id, r.request.Point) {
 		return nil, errObsolete
 	}
-	if !st.Mirror.Trees { // the leader may be too old to report it
-		st.Progress = incoming.Volumes[r.request.Volume]
-	}
 	return st, nil
 }
 

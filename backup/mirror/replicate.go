@@ -28,7 +28,7 @@ type replication struct {
 
 	revision   uint64 // of the mirror when it was last read
 	standoff   mirrorpb.Standoff
-	plainPeer  *bool // nil: the peer was not reached, or the metadata level cannot record this
+	plainPeer  *bool // nil: the peer was not reached
 	olderPeer  *bool // nil: Mirror.OlderPeer stays
 	tookPoint  bool
 	position   position // that the peer has last reported
@@ -109,6 +109,8 @@ func (r *replication) next(ctx context.Context, st *mirrorpb.Status) (stepped bo
 		return false, nil
 	case m.Incoming != nil:
 		return true, r.discard(ctx, st)
+	case !m.Trees: // an earlier release has created it
+		return true, r.step(ctx, m, &mirrorpb.Change{Step: &mirrorpb.Change_UseTrees{UseTrees: &mirrorpb.Change_Empty{}}})
 	case m.Summary().Comparing:
 		return true, r.compare(ctx, st)
 	case len(m.Unsent) == 0 && r.tookPoint:
@@ -119,9 +121,7 @@ func (r *replication) next(ctx context.Context, st *mirrorpb.Status) (stepped bo
 		if err != nil {
 			return err
 		}
-		if knowsTrees(st) {
-			r.plainPeer = new(!l.encrypts)
-		}
+		r.plainPeer = new(!l.encrypts)
 		stepped, err = r.nextWithPeer(ctx, l, st, peer)
 		return err
 	})
@@ -143,12 +143,6 @@ func (r *replication) nextWithPeer(ctx context.Context, l *link, st *mirrorpb.St
 		return false, l.failure(refusef("it has no snapshot in common with this site; remove mirror %s at both sites and create it again", m.Name))
 	case peer.GetTerm() > m.Term:
 		return true, r.step(ctx, m, &mirrorpb.Change{Step: &mirrorpb.Change_RaiseTerm{RaiseTerm: peer.Term}})
-	case m.Trees && !l.knowsTrees:
-		return false, l.failure(refusef("it cannot receive directories and files yet; upgrade all of its hosts"))
-	case !m.Trees && knowsTrees(st) && l.knowsTrees && (len(m.Unsent) == 0 || l.usesTrees): // a transfer keeps its format
-		return true, r.step(ctx, m, &mirrorpb.Change{Step: &mirrorpb.Change_UseTrees{UseTrees: &mirrorpb.Change_Empty{}}})
-	case len(m.Unsent) > 0 && m.Trees:
-		return true, r.sendTree(ctx, l, st)
 	case len(m.Unsent) > 0:
 		return true, r.send(ctx, l, st)
 	case m.NeedsPoint(st.Now):
@@ -179,12 +173,7 @@ func (s *Site) discard(ctx context.Context, st *mirrorpb.Status) error {
 // takePoint records the point only if the mirror has not changed since before the snapshots were
 // taken. A slow worker therefore cannot add a point that is older than the base.
 func (r *replication) takePoint(ctx context.Context, st *mirrorpb.Status) error {
-	var err error
-	if point := NewID(); st.Mirror.Trees {
-		err = r.step(ctx, st.Mirror, &mirrorpb.Change{Step: &mirrorpb.Change_Capture{Capture: &mirrorpb.Change_Empty{}}})
-	} else if err = r.Cluster.Snapshot(ctx, st, point); err == nil {
-		err = r.step(ctx, st.Mirror, &mirrorpb.Change{Step: &mirrorpb.Change_AddPoint{AddPoint: point}})
-	}
+	err := r.step(ctx, st.Mirror, &mirrorpb.Change{Step: &mirrorpb.Change_Capture{Capture: &mirrorpb.Change_Empty{}}})
 	r.tookPoint = err == nil
 	return err
 }
@@ -202,26 +191,15 @@ func (r *replication) compare(ctx context.Context, st *mirrorpb.Status) (err err
 	for points[at].Difference != mirrorpb.Point_UNKNOWN {
 		at--
 	}
-	changed, differ := true, r.volumesDiffer
-	if st.Mirror.Trees {
-		differ = r.treesDiffer
-	}
+	changed := true
 	if at > 0 {
-		if changed, err = differ(ctx, st, points[at], points[at-1]); err != nil {
+		if changed, err = r.treesDiffer(ctx, points[at], points[at-1]); err != nil {
 			return err
 		}
 	}
 	step := &mirrorpb.Change_Compare_{Compare: &mirrorpb.Change_Compare{Point: points[at].Id, Changed: changed}}
 	_, err = r.Cluster.Change(ctx, &mirrorpb.Change{Mirror: r.id, Step: step})
 	return err
-}
-
-func (r *replication) volumesDiffer(ctx context.Context, st *mirrorpb.Status, newer, older *mirrorpb.Point) (changed bool, err error) {
-	changed = !slices.Equal(newer.Sizes, older.Sizes)
-	for i := 0; i < len(st.Volumes) && !changed && err == nil; i++ {
-		changed, err = r.written(ctx, st.Volumes[i].Path, st.Mirror.SnapshotID(newer.Id, i), st.Mirror.SnapshotID(older.Id, i))
-	}
-	return changed, err
 }
 
 // written reports whether a volume was written between two snapshots.
@@ -235,49 +213,12 @@ func (r *replication) written(ctx context.Context, path string, newer, older []b
 	return at >= 0, err
 }
 
-// read opens a volume's snapshot of a point, with its changes since another unless that is nil.
-func (r *replication) read(ctx context.Context, st *mirrorpb.Status, volume int, p, since *mirrorpb.Point) (backup.Source, func() error, error) {
-	var base []byte
-	if since != nil {
-		base = st.Mirror.SnapshotID(since.Id, volume)
-	}
-	return r.readSnapshot(ctx, st.Volumes[volume].Path, st.Mirror.SnapshotID(p.Id, volume), base)
-}
-
 func (r *replication) readSnapshot(ctx context.Context, path string, snapshot, since []byte) (backup.Source, func() error, error) {
 	source, closeSource, err := r.Cluster.Read(ctx, path, snapshot, since)
 	if status.Code(err) == codes.NotFound { // another worker has moved on, or the volume was deleted
 		err = status.Error(codes.Aborted, Message(err))
 	}
 	return source, closeSource, err
-}
-
-// send offers the first unsent point, transfers what the peer lacks of it, and commits it.
-func (r *replication) send(ctx context.Context, l *link, st *mirrorpb.Status) error {
-	m, p := st.Mirror, st.Mirror.Unsent[0]
-	offer := newOffer(st)
-	offer.Sizes = p.Sizes
-	for _, v := range st.Volumes {
-		offer.Paths = append(offer.Paths, v.Path)
-	}
-	incoming, err := ask(ctx, l, l.Offer, offer)
-	if err != nil {
-		return err
-	}
-	// A transfer that has begun keeps its generation. The next one then makes up for it.
-	begun := slices.ContainsFunc(incoming.Volumes, func(v *mirrorpb.Incoming_Progress) bool { return v.Offset > 0 || v.Done })
-	if generation := st.GetGeneration() + l.generation; st.Generation != nil && generation != p.Generation && !begun {
-		return r.step(ctx, m, &mirrorpb.Change{Generation: generation, Step: &mirrorpb.Change_Stamp{Stamp: p.Id}})
-	}
-	for i := range st.Volumes {
-		if i < len(incoming.Volumes) && incoming.Volumes[i].Done {
-			continue
-		}
-		if err := r.transferVolume(ctx, l, st, i); err != nil {
-			return err
-		}
-	}
-	return r.commit(ctx, l, m, nil)
 }
 
 // newOffer returns an offer of the first unsent point, without its volumes.

@@ -68,20 +68,6 @@ func header(m *mirrorpb.Mirror, p *mirrorpb.Point, volume int, resume *mirrorpb.
 	return h
 }
 
-// transferVolume is transfer for a mirror without trees.
-func (r *replication) transferVolume(ctx context.Context, l *link, st *mirrorpb.Status, volume int) error {
-	m, p := st.Mirror, st.Mirror.Unsent[0]
-	source, closeSource, err := r.read(ctx, st, volume, p, m.Base)
-	if err != nil {
-		return err
-	}
-	defer closeSource()
-	if m.Base != nil && m.Base.Generation != p.Generation { // the sites' copies of the base may differ (R22base)
-		source.Changed = backup.AllChanged(source.Device)
-	}
-	return r.transfer(ctx, l, m, volume, source)
-}
-
 // transfer sends one volume of the first unsent point, from where the peer has stopped.
 func (r *replication) transfer(ctx context.Context, l *link, m *mirrorpb.Mirror, volume int, source backup.Source) error {
 	ctx, cancel := context.WithCancel(ctx)

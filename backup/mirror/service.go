@@ -13,6 +13,7 @@ import (
 	"google.golang.org/grpc/status"
 
 	"pstorage/backup/mirror/peerpb"
+	"pstorage/internal/release"
 	"pstorage/meta/mirrorpb"
 )
 
@@ -96,7 +97,7 @@ func (s *service) Describe(ctx context.Context, in *peerpb.Summary) (*peerpb.Sum
 	}
 	site, err := s.Cluster.Peers(ctx, false)
 	if err != nil || st == nil {
-		return &peerpb.Summary{KnowsTrees: site.GetKnowsTrees(), RequiresEncryption: site.GetRequiresEncryption()}, err
+		return &peerpb.Summary{KnowsTrees: true, RequiresEncryption: site.GetRequiresEncryption()}, err
 	}
 	m := st.Mirror
 	resting := m.Standoff == mirrorpb.Standoff_NONE && len(m.Unsent) == 0 && !m.NeedsPoint(st.Now)
@@ -110,7 +111,7 @@ func (s *service) Describe(ctx context.Context, in *peerpb.Summary) (*peerpb.Sum
 	case resting && m.Role == mirrorpb.Role_PRIMARY && in.Summary.GetRole() == mirrorpb.Role_PRIMARY:
 		_ = s.step(ctx, m, &mirrorpb.Change{Pairing: pairing, Step: &mirrorpb.Change_Request{Request: &mirrorpb.Change_Empty{}}})
 	}
-	return &peerpb.Summary{Summary: m.Summary(), Generation: st.GetGeneration(), KnowsTrees: knowsTrees(st), UsesTrees: m.Trees,
+	return &peerpb.Summary{Summary: m.Summary(), Generation: st.GetGeneration(), KnowsTrees: true, UsesTrees: m.Trees,
 		RequiresEncryption: site.RequiresEncryption}, nil
 }
 
@@ -141,12 +142,11 @@ func (s *service) Commit(ctx context.Context, in *peerpb.CommitRequest) (*peerpb
 		return nil, err
 	case m.GetIncoming() == nil || m.Role != mirrorpb.Role_SECONDARY || !bytes.Equal(m.Incoming.Point.Id, in.Point):
 		return nil, errObsolete
+	case m.Trees && in.Writers == nil: // a forced promotion could not block the primary's clients
+		return nil, refusef("the sending site is %v; upgrade all of its hosts", release.ErrTooOld)
 	}
-	commit := &mirrorpb.Change{Pairing: pairing, Step: &mirrorpb.Change_Commit{Commit: in.Point}}
-	if st.Generation != nil {
-		commit.Generation = in.Generation
-	}
-	if st.Writers != nil && len(in.Writers.GetList()) > 0 {
+	commit := &mirrorpb.Change{Pairing: pairing, Generation: in.Generation, Step: &mirrorpb.Change_Commit{Commit: in.Point}}
+	if len(in.Writers.GetList()) > 0 {
 		commit.Writers = in.Writers
 	}
 	return &peerpb.Empty{}, s.stepIdle(ctx, st, commit)

@@ -2,42 +2,16 @@ package mirror
 
 import (
 	"context"
-	"slices"
-	"time"
 
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
 	"pstorage/backup"
-	"pstorage/backup/mirror/peerpb"
 	"pstorage/blockstore/block"
 	"pstorage/meta/mirrorpb"
 )
 
-// probeTimeout bounds the wait for a peer when a mirror is created.
-const probeTimeout = 5 * time.Second
-
 var errMovedOn = status.Error(codes.Aborted, "another worker has replaced the point")
-
-// knowsTrees relies on trees and generations having the same metadata level.
-func knowsTrees(st *mirrorpb.Status) bool { return st.Generation != nil }
-
-// BothKnowTrees reports whether this site and a peer can mirror directories and files.
-func (s *Site) BothKnowTrees(ctx context.Context, peer string) (known bool, err error) {
-	list, err := s.Cluster.Peers(ctx, false)
-	paired := slices.ContainsFunc(list.GetPeers(), func(p *mirrorpb.Peer) bool { return p.Name == peer && p.Paired })
-	if err != nil || !list.KnowsTrees || !paired {
-		return list.GetKnowsTrees(), err
-	}
-	err = s.callPeerOf(ctx, &mirrorpb.Mirror{Peer: peer}, func(l *link) error {
-		ctx, cancel := context.WithTimeout(ctx, probeTimeout)
-		defer cancel()
-		reply, err := ask(ctx, l, l.Describe, &peerpb.Summary{Mirror: NewID()})
-		known = reply.GetKnowsTrees()
-		return err
-	})
-	return known, err
-}
 
 // linkedTrees returns the tree of a point, linked to that of an earlier one, which may be nil.
 func (r *replication) linkedTrees(ctx context.Context, p, since *mirrorpb.Point) (newer, older *mirrorpb.Tree, err error) {
@@ -55,7 +29,7 @@ func (r *replication) linkedTrees(ctx context.Context, p, since *mirrorpb.Point)
 }
 
 // treesDiffer counts a member as changed if one of its snapshots is lost.
-func (r *replication) treesDiffer(ctx context.Context, _ *mirrorpb.Status, p, since *mirrorpb.Point) (bool, error) {
+func (r *replication) treesDiffer(ctx context.Context, p, since *mirrorpb.Point) (bool, error) {
 	newer, older, err := r.linkedTrees(ctx, p, since)
 	if err != nil || !newer.SameEntries(older) {
 		return true, err
@@ -76,8 +50,8 @@ func (r *replication) treesDiffer(ctx context.Context, _ *mirrorpb.Status, p, si
 	return false, nil
 }
 
-// sendTree is send for a mirror with trees.
-func (r *replication) sendTree(ctx context.Context, l *link, st *mirrorpb.Status) error {
+// send offers the first unsent point, transfers what the peer lacks of it, and commits it.
+func (r *replication) send(ctx context.Context, l *link, st *mirrorpb.Status) error {
 	m, p := st.Mirror, st.Mirror.Unsent[0]
 	tree, older, err := r.linkedTrees(ctx, p, m.Base)
 	if err != nil {
@@ -85,9 +59,12 @@ func (r *replication) sendTree(ctx context.Context, l *link, st *mirrorpb.Status
 	}
 	offer, members, base := newOffer(st), tree.Members(), older.Members()
 	offer.Tree = m.Offered(tree)
-	incoming, err := r.offerTree(ctx, l, m, offer)
+	incoming, err := ask(ctx, l, l.Offer, offer)
 	if err != nil {
 		return r.afterRefusal(ctx, st, err)
+	}
+	if m.OlderPeer { // an earlier release has withheld settings, which the peer has got now
+		r.olderPeer = new(false)
 	}
 	if len(incoming.Volumes) != len(members) {
 		return l.failure(refusef("it expects %d volumes instead of %d", len(incoming.Volumes), len(members)))

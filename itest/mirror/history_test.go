@@ -60,7 +60,6 @@ type history struct {
 func TestRandomHistoriesLoseNoWrite(t *testing.T) {
 	runHistories(t, func(h *history, east *site, seed uint64) {
 		h.volumes = []string{fmt.Sprint("a", seed), fmt.Sprint("b", seed)}
-		east.hidesTrees.Store(seed%2 == 0)
 		h.id = east.createMirror(fmt.Sprint("m", seed), 512*kib, h.volumes...)
 		h.add(east, [][]byte{make([]byte, 512*kib), make([]byte, 512*kib)})
 	})
@@ -84,10 +83,7 @@ func runHistories(t *testing.T, begin func(h *history, east *site, seed uint64))
 			h := &history{t: t, random: rand.New(rand.NewPCG(seed, 0)), sites: [2]*site{east, west},
 				versions: map[[sha256.Size]byte]*version{}, snapshots: map[string]*version{}, tip: map[*site]*version{}, consented: map[*site]bool{}}
 			begin(h, east, seed)
-			for upgrade, i := h.random.IntN(historyLength), 0; i < historyLength; i++ {
-				if i == upgrade {
-					east.hidesTrees.Store(false)
-				}
+			for range historyLength {
 				h.step()
 				h.check()
 			}

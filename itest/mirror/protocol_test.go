@@ -88,7 +88,7 @@ func TestAnUnchangedOldPrimaryRejoinsWithoutConsent(t *testing.T) {
 	east, west := pairedSites(t)
 	id := east.createMirror("m", 2*mib, "db")
 	east.write("db", 0, blocktest.Bytes(1, 2*mib))
-	east.fuse.Store(6) // after the peer has committed, before the confirmation
+	east.fuse.Store(4) // after the peer has committed, before the confirmation
 	east.Cluster = silent{east.Cluster}
 	if err := east.sync(id); err == nil || west.record(id).GetBase() == nil || east.record(id).Base != nil {
 		t.Fatalf("the sites do not disagree: %v, %v", east.record(id), err)

@@ -21,8 +21,6 @@ import (
 	"pstorage/blockstore/blocktest"
 	"pstorage/itest/harness/effort"
 	"pstorage/meta"
-	"pstorage/meta/fsm"
-	"pstorage/meta/fsm/fsmpb"
 	"pstorage/meta/mirrorpb"
 )
 
@@ -49,10 +47,6 @@ type site struct {
 	crashed  atomic.Bool
 	linkLife atomic.Int64 // bytes after which each new connection is cut; 0: unlimited
 	wire     atomic.Int64 // bytes written to connections
-	// hidesTrees makes the site appear to itself and to its peer as one of an earlier release.
-	hidesTrees atomic.Bool
-	// predatesSAN makes the site refuse the fields that version 0.4 does not know.
-	predatesSAN atomic.Bool
 }
 
 func newSite(t *testing.T, name string) *site { return newSiteOf(t, name, 1) }
@@ -176,35 +170,12 @@ func (f faulty) guard(ctx context.Context, step func(context.Context) error) err
 }
 
 func (f faulty) Change(ctx context.Context, c *mirrorpb.Change) (s *mirrorpb.Status, err error) {
-	if f.site.predatesSAN.Load() && fsm.LevelOf(&fsmpb.Command{Command: &fsmpb.Command_ChangeMirror{ChangeMirror: c}}) >= fsm.SANLevel {
-		c.ProtoReflect().SetUnknown([]byte{0xf8, 0x7f, 1}) // field 2047
-	}
 	err = f.guard(ctx, func(ctx context.Context) (err error) { s, err = f.Cluster.Change(ctx, c); return err })
 	return s, err
 }
 
-func (f faulty) Mirror(ctx context.Context, id []byte) (*mirrorpb.Status, error) {
-	s, err := f.Cluster.Mirror(ctx, id)
-	if s != nil && f.site.hidesTrees.Load() {
-		s.Generation = nil
-	}
-	return s, err
-}
-
-func (f faulty) Peers(ctx context.Context, withKeys bool) (*mirrorpb.ListPeersReply, error) {
-	list, err := f.Cluster.Peers(ctx, withKeys)
-	if err == nil && f.site.hidesTrees.Load() {
-		list.KnowsTrees = false
-	}
-	return list, err
-}
-
 func (f faulty) ChangePeer(ctx context.Context, c *mirrorpb.PeerChange) error {
 	return f.guard(ctx, func(ctx context.Context) error { return f.Cluster.ChangePeer(ctx, c) })
-}
-
-func (f faulty) Snapshot(ctx context.Context, s *mirrorpb.Status, point []byte) error {
-	return f.guard(ctx, func(ctx context.Context) error { return f.Cluster.Snapshot(ctx, s, point) })
 }
 
 // createMirror creates volumes and their mirror, and returns its ID.
@@ -218,7 +189,7 @@ func (s *site) createMirror(name string, size uint64, volumes ...string) []byte 
 
 // mirrorVolumes is createMirror for existing volumes.
 func (s *site) mirrorVolumes(name string, volumes ...string) []byte {
-	return s.mirrorPaths(name, false, volumes...)
+	return s.mirrorPaths(name, true, volumes...)
 }
 
 // followDirectory creates a directory and its mirror, and returns its ID.

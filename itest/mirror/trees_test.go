@@ -53,54 +53,6 @@ func (s *site) serial(volume string) uuid.UUID {
 	return f.SerialNumber(uuid.MustParse(cluster))
 }
 
-func TestAnOlderMirrorAdoptsUUIDsAndSwappedNames(t *testing.T) {
-	t.Parallel()
-	east, west := pairedSites(t)
-	west.hidesTrees.Store(true)
-	id, data := east.createMirror("m", mib, "db", "new"), blocktest.Bytes(1, mib)
-	east.write("new", 0, data)
-	east.must(east.sync(id))
-	if east.record(id).Trees || west.uuid("new") == east.uuid("new") {
-		t.Fatal("the older format was not used")
-	}
-	west.hidesTrees.Store(false)
-	east.rename("db", "spare", "new", "db", "spare", "new")
-	east.wire.Store(0)
-	east.must(east.sync(id))
-	if sent := east.wire.Load(); sent > 64*kib {
-		t.Errorf("the new format and the renames have sent %d bytes", sent)
-	}
-	west.createVolume("taken", admin.VolumeOptions{}, data[:512])
-	east.rename("new", "taken")
-	if err := east.sync(id); err == nil || !strings.Contains(err.Error(), "/taken already exists at the secondary site") {
-		t.Errorf("a rename onto a volume of the secondary: %v", err)
-	}
-	west.rename("taken", "own")
-	east.failOver(id)
-	if !bytes.Equal(west.read("db"), data) || west.uuid("db") != east.uuid("db") || west.uuid("taken") != east.uuid("taken") ||
-		west.serial("db") != east.serial("db") {
-		t.Error("the sites differ after the failover")
-	}
-}
-
-func TestAFileOfAnOlderMirrorBecomesReplaceable(t *testing.T) {
-	t.Parallel()
-	east, west := pairedSites(t)
-	east.mounted(func(m mount) { m.replace("image", blocktest.Bytes(1, 128*kib)) })
-	id := east.mirrorVolumes("m", "image")
-	for _, older := range []bool{true, false} {
-		west.hidesTrees.Store(older)
-		east.must(east.sync(id))
-	}
-	for _, s := range []*site{east, west} {
-		data := blocktest.Bytes(uint64(s.name[0]), 100*kib+1)
-		s.mounted(func(m mount) { m.replace("image", data) })
-		if s.failOver(id); !bytes.Equal(s.other.tree(".")["image"].data, data) {
-			t.Errorf("%s lacks the new file", s.other.name)
-		}
-	}
-}
-
 func TestADeletionDoesNotRestartATransfer(t *testing.T) {
 	t.Parallel()
 	east, west := pairedSites(t)
@@ -248,78 +200,6 @@ func TestEachSiteHasItsOwnHostGroupsForAMaskedLUN(t *testing.T) {
 	west.failOver(id)
 	has(east.admin, "production")
 	has(west.admin, "recovery")
-}
-
-func TestAnOlderSiteGetsOnlyTheDataOfNewerLUNs(t *testing.T) {
-	t.Parallel()
-	east, west := pair(newSite(t, "east"), newSite(t, "west"))
-	ctx, id := t.Context(), east.followDirectory("m", "vms")
-	check := func(_ any, err error) { t.Helper(); east.must(err) }
-	expect := func(luns, guards int) {
-		t.Helper()
-		east.must(east.sync(id))
-		target, _ := west.admin.Target(ctx, "san") // it goes with its last LUN
-		exports, err := west.admin.NBDExports(ctx)
-		here, there := strings.Contains(east.warnings(), "upgrade"), strings.Contains(west.warnings(), "upgrade")
-		if err != nil || len(target.LUNs) != luns || len(exports) != guards || here != (guards > 0) || there != here {
-			t.Errorf("LUNs %v, exports %v, %v, warnings %q and %q", target.LUNs, exports, err, east.warnings(), west.warnings())
-		}
-	}
-	check(east.admin.CreateTarget(ctx, "san", admin.CreateTargetOptions{Portals: []string{"127.0.0.9"}}))
-	for i, name := range []string{"vms/masked", "vms/open"} {
-		east.createVolume(name, admin.VolumeOptions{}, blocktest.Bytes(1, 4*kib))
-		check(east.admin.AddLUN(ctx, "san", uint32(i), admin.AddLUNOptions{Volume: name}))
-	}
-	expect(2, 0)
-	west.predatesSAN.Store(true)
-	check(east.admin.SetLUN(ctx, "san", 0, admin.SetLUNOptions{Groups: []string{"none"}}))
-	expect(0, 2)
-	east.failOver(id)
-	west.failOver(id)
-	if target, err := east.admin.Target(ctx, "san"); err != nil || len(target.LUNs) != 2 || target.LUNs[0].IsOpen() {
-		t.Errorf("after the failback: %+v, %v", target, err)
-	}
-	west.predatesSAN.Store(false)
-	expect(2, 0)
-}
-
-func TestAnOlderSiteGetsVolumesWithoutWriteCache(t *testing.T) {
-	t.Parallel()
-	east, west := pair(newSite(t, "east"), newSite(t, "west"))
-	west.predatesSAN.Store(true)
-	id := east.followDirectory("m", "vms")
-	expect := func(s *site, isSet, warns bool) {
-		t.Helper()
-		east.must(east.sync(id))
-		v, err := s.admin.Volume(t.Context(), "vms/db")
-		if err != nil || (v.WriteCache != nil) != isSet || strings.Contains(east.warnings(), "write-cache") != warns {
-			t.Errorf("%+v, %v, warnings %q", v, err, east.warnings())
-		}
-	}
-	east.createVolume("vms/db", admin.VolumeOptions{Attributes: attr.Values{attr.WriteCache: "off"}}, blocktest.Bytes(1, 4*kib))
-	expect(west, false, true)
-	east.failOver(id)
-	west.failOver(id)
-	expect(east, true, true)
-	west.predatesSAN.Store(false)
-	expect(west, true, false)
-}
-
-func TestAnOlderSiteThatWouldChangeAWWIDIsReported(t *testing.T) {
-	t.Parallel()
-	east, west := pair(newSite(t, "east"), newSite(t, "west"))
-	west.predatesSAN.Store(true)
-	nested := east.followDirectory("nested", "vms")
-	for _, name := range []string{"vms/db", "top"} {
-		east.createVolume(name, admin.VolumeOptions{}, blocktest.Bytes(1, 4*kib))
-	}
-	if east.must(east.sync(nested)); east.record(nested).OlderPeer {
-		t.Error("a volume without an automatic target is reported")
-	}
-	east.must(east.sync(east.mirrorPaths("m", true, "top")))
-	if got := east.warnings(); !strings.Contains(got, "WWID") {
-		t.Errorf("warnings %q", got)
-	}
 }
 
 func TestSettingsAndAccessFollowTheirVolumes(t *testing.T) {
