@@ -241,6 +241,7 @@ func (c *fakeConn) reply(w, request *wire.Call) {
 	if waits {
 		w.Err, w.Status, w.Aux0, w.Aux1, w.Reply = nil, request.Status, request.Aux0, request.Aux1, request.Reply
 		w.Codes = append(w.Codes[:0], request.Codes...)
+		w.Digests = request.Digests
 		for at := uint32(0); w.Op == wire.OpRead && w.Status == wire.OK && at < w.Length; at += chunk.BlockSize {
 			if !w.Skip.Has((w.Offset + at) / chunk.BlockSize) {
 				copy(w.Dst[at:], request.Data[at:at+chunk.BlockSize])

@@ -144,8 +144,8 @@ func (s *fakeServer) doChunk(w *wire.Call, r *fakeReplica) wire.Status {
 		return r.read(w)
 	case wire.OpTableLayer:
 		return r.differences(w)
-	case wire.OpDigest: // like an old server; the simulator runs current ones
-		return wire.BadRequest
+	case wire.OpDigest:
+		return r.digest(w)
 	case wire.OpWrite:
 		return s.write(w, r)
 	case wire.OpZero:
@@ -195,6 +195,17 @@ func (r *fakeReplica) read(w *wire.Call) (st wire.Status) {
 		w.Codes = append(w.Codes, code)
 	}
 	return st
+}
+
+func (r *fakeReplica) digest(w *wire.Call) wire.Status {
+	read := &wire.Call{Op: wire.OpRead, Chunk: w.Chunk, Layer: w.Layer, Offset: w.Offset, Length: w.Length}
+	if r.read(read) == wire.Corrupt {
+		w.Aux0 = read.Aux0
+		return wire.Corrupt
+	}
+	w.Codes, w.Digests = read.Codes, make([]chunk.Digest, len(read.Codes))
+	chunk.Digests(w.Digests, w.Chunk, w.Offset/chunk.BlockSize, read.Codes, chunk.Pack(read.Codes, read.Data))
+	return wire.OK
 }
 
 func (s *fakeServer) write(w *wire.Call, r *fakeReplica) wire.Status {

@@ -230,16 +230,9 @@ func (j *reconcile) spareEqual(first uint32, differ []bool, tables []*call) bool
 	return true
 }
 
-// compareContent marks the blocks whose digests differ between replicas. If a server is too old to
-// compute digests, the client reads the data and computes them.
+// compareContent marks the blocks whose digests differ between replicas.
 func (j *reconcile) compareContent(first uint32, differ []bool) bool {
 	x := j.askAll(wire.OpDigest, first, len(differ))
-	if slices.ContainsFunc(x.calls, (*call).LacksDigests) {
-		x = j.askAll(wire.OpRead, first, len(differ))
-		for _, c := range x.calls {
-			c.DigestRead()
-		}
-	}
 	if !j.checkCalls(x) {
 		return false
 	}
@@ -255,9 +248,7 @@ func (j *reconcile) compareContent(first uint32, differ []bool) bool {
 func (j *reconcile) askAll(op wire.Op, first uint32, n int) *exchange {
 	x := new(exchange)
 	for _, vs := range j.insync {
-		if c := x.add(j.v, vs, j.call(op, first, uint32(n))); op == wire.OpRead {
-			c.Dst = make([]byte, c.Length)
-		}
+		x.add(j.v, vs, j.call(op, first, uint32(n)))
 	}
 	x.run(j.v)
 	return x

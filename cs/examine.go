@@ -6,14 +6,12 @@ import (
 	"crypto/sha256"
 	"encoding/binary"
 	"errors"
-	"fmt"
 	"slices"
 	"sync/atomic"
 
 	"pstorage/cs/chunk"
 	"pstorage/cs/store"
 	"pstorage/cs/storeapi"
-	"pstorage/cs/wire"
 	"pstorage/meta/metapb"
 	"pstorage/meta/scrubpb"
 )
@@ -26,7 +24,6 @@ type examination struct {
 	a     *attachment
 	m     *scrubpb.Examine
 	id    chunk.ID
-	peer  *wire.Conn // nil: the replica is local
 	codes [runBlocks]uint32
 	data  []byte
 	bytes atomic.Uint64
@@ -59,14 +56,6 @@ func (x *examination) run() error {
 	}
 	if len(x.m.Ranges) > scrubpb.MaxRanges {
 		return storeapi.ErrInvalid
-	}
-	if x.m.PeerAddress != "" {
-		conn, release, err := x.a.s.peers.get(x.a.ctx, x.m.PeerAddress, x.m.Peer)
-		if err != nil {
-			return err
-		}
-		defer release()
-		x.peer = conn
 	}
 	x.data = make([]byte, runBlocks*chunk.BlockSize)
 	examine := x.addDigest
@@ -165,45 +154,15 @@ func (x *examination) each(r *scrubpb.Range, visit func(block, code uint32, data
 func (x *examination) read(r *scrubpb.Range, first uint32, codes []uint32) ([]byte, error) {
 	off, length := first*chunk.BlockSize, uint32(len(codes))*chunk.BlockSize
 	access := storeapi.Access{Version: x.m.Version, Layer: r.Layer, Peer: true}
-	op, readLocal := wire.OpRead, x.a.s.engine.Read
+	read := x.a.s.engine.Read
 	if x.m.Mode == scrubpb.Examine_LAYERS {
-		op, readLocal, access.Below = wire.OpReadLayer, x.a.s.engine.ReadLayer, r.Below
+		read, access.Below = x.a.s.engine.ReadLayer, r.Below
 	}
-	if x.peer == nil {
-		data, err := readLocal(x.id, access, off, length, codes, x.data[:0])
-		if merged, is := errors.AsType[storeapi.ErrMerged](err); is { // or frequent deletions would starve the scrub
-			return x.read(&scrubpb.Range{Layer: merged.Into, Below: r.Below + merged.Into - r.Layer}, first, codes)
-		}
-		return data, err
+	data, err := read(x.id, access, off, length, codes, x.data[:0])
+	if merged, is := errors.AsType[storeapi.ErrMerged](err); is { // or frequent deletions would starve the scrub
+		return x.read(&scrubpb.Range{Layer: merged.Into, Below: r.Below + merged.Into - r.Layer}, first, codes)
 	}
-	c := &wire.Call{Op: op, Flags: wire.FlagPeer, Chunk: x.id, Layer: r.Layer, Epoch: uint64(access.Below), Version: x.m.Version,
-		Offset: off, Length: length, Dst: x.data[:length]}
-	if err := x.askPeer(c); err != nil {
-		return nil, err
-	}
-	copy(codes, c.Codes)
-	return chunk.Pack(c.Codes, c.Dst), nil
-}
-
-func (x *examination) askPeer(c *wire.Call) error {
-	ctx, cancel := context.WithTimeout(x.a.ctx, sourceTimeout)
-	defer cancel()
-	back := make(answer, 1)
-	c.Done = back
-	for torn := 0; ; torn++ {
-		x.peer.Send([]*wire.Call{c})
-		select {
-		case <-back:
-		case <-ctx.Done():
-			return fmt.Errorf("chunk server %d: %w", x.m.Peer, errSilent)
-		}
-		switch {
-		case c.Err != nil, c.Status == wire.OK, c.Status == wire.Lost:
-			return c.Err
-		case c.Status != wire.Corrupt || torn == maxTorn:
-			return fmt.Errorf("chunk server %d returned %v", x.m.Peer, c.Status)
-		}
-	}
+	return data, err
 }
 
 // contentOf describes a block so that blocks which read the same are equal.

@@ -61,10 +61,9 @@ type puller struct {
 	torn    int           // reads repeated since the last good one
 	load    wire.Load     // of the source
 
-	base      uint64 // see History.Base
-	flags     uint8  // of all calls, besides FlagPeer
-	oldSource bool   // the source cannot compute digests
-	maySave   int    // how many more colliding blocks are saved before they are replaced
+	base    uint64 // see History.Base
+	flags   uint8  // of all calls, besides FlagPeer
+	maySave int    // how many more colliding blocks are saved before they are replaced
 
 	idle  []*wire.Call    // calls not in flight
 	out   int             // calls in flight

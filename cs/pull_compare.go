@@ -79,13 +79,9 @@ func spans(set []bool, limit int) iter.Seq2[int, int] {
 	}
 }
 
-// sameContent reports which blocks are known to have the same data here and at the source. None is
-// if the source is too old to compute digests.
+// sameContent reports which blocks are known to have the same data here and at the source.
 func (p *puller) sameContent(ctx context.Context, first, n uint32) ([]bool, error) {
 	same := make([]bool, n)
-	if p.oldSource {
-		return same, nil
-	}
 	// Both disks are read, so clients come first. The rate limit is only for data that is sent.
 	if err := p.pause(ctx, int(n)*chunk.BlockSize, new(limiter)); err != nil {
 		return nil, err
@@ -97,9 +93,6 @@ func (p *puller) sameContent(ctx context.Context, first, n uint32) ([]bool, erro
 	}
 	if err := p.awaitOnly(ctx); err != nil {
 		return nil, err
-	}
-	if p.oldSource = theirs.LacksDigests(); p.oldSource {
-		return same, nil
 	}
 	if err := p.outcome(theirs); err != nil {
 		return nil, err

@@ -2,7 +2,9 @@ package wire
 
 import (
 	"bytes"
+	"encoding/binary"
 	"encoding/hex"
+	"errors"
 	"flag"
 	"fmt"
 	"os"
@@ -17,7 +19,7 @@ import (
 var update = flag.Bool("update", false, "rewrite the golden files")
 
 func goldenHello() *Hello {
-	h := &Hello{Incarnation: 0x1112131415161718, Session: 0x2122232425262728, Server: 1026, Peer: true, CRCOnly: true}
+	h := &Hello{Incarnation: 0x1112131415161718, Session: 0x2122232425262728, Server: 1026, Peer: true}
 	for i := range h.ClusterID {
 		h.ClusterID[i], h.Client[i] = byte(i), byte(0xf0+i)
 	}
@@ -161,4 +163,12 @@ func FuzzChunkVersions(f *testing.F) {
 			t.Errorf("%x became %x", b, again)
 		}
 	})
+}
+
+func TestAClientThatKnowsOnlyCRCsIsRefused(t *testing.T) {
+	old := AppendHello(nil, goldenHello())[:helloSize-4]
+	old[57] = 0
+	if _, err := DecodeHello(binary.LittleEndian.AppendUint32(old, crc(old))); !errors.Is(err, ErrVersion) {
+		t.Errorf("got %v", err)
+	}
 }

@@ -26,9 +26,7 @@ type Conn struct {
 	out    *outbox
 	closed chan struct{}
 	base   time.Time
-	// crcOnly: the server cannot verify a chunk.BlockSum.
-	crcOnly bool
-	multi   multiConn
+	multi  multiConn
 
 	mu      sync.Mutex
 	slots   []slot // the id of a call has the index of its slot, and how often the slot was used

@@ -254,7 +254,7 @@ func playedServer(t *testing.T) (c *Conn, server net.Conn) {
 		}
 		var b [RequestSize + helloSize]byte
 		var r [ReplySize]byte
-		(&reply{op: OpHello}).put(r[:])
+		(&reply{op: OpHello, aux0: knowsHashes}).put(r[:])
 		if _, err := io.ReadFull(nc, b[:]); err == nil {
 			_, _ = nc.Write(r[:])
 		}

@@ -41,6 +41,9 @@ func Dial(ctx context.Context, addr string, hello Hello) (*Conn, error) {
 // the connection.
 func Open(ctx context.Context, nc net.Conn, addr string, hello Hello) (*Conn, error) {
 	features, err := Greet(ctx, nc, &hello)
+	if err == nil && features&knowsHashes == 0 {
+		err = errNoHashes
+	}
 	if err != nil {
 		nc.Close()
 		return nil, fmt.Errorf("chunk server at %s: %w", addr, err)
@@ -50,7 +53,6 @@ func Open(ctx context.Context, nc net.Conn, addr string, hello Hello) (*Conn, er
 		nc.Close()
 		return nil, err
 	}
-	c.crcOnly = features&knowsHashes == 0
 	c.multi.hello, c.multi.accepted = hello, features&acceptsJoins != 0
 	return c, nil
 }

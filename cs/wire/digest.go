@@ -44,20 +44,6 @@ func takeDigests(r *reply, call *Call, payload []byte) error {
 	return nil
 }
 
-// LacksDigests reports whether a completed OpDigest or OpDigestLayer was refused by a server that
-// is too old to know it.
-func (call *Call) LacksDigests() bool { return call.Err == nil && call.Status == BadRequest }
-
-// DigestRead turns the reply to a completed read into the one that OpDigest would have had. It
-// overwrites Dst.
-func (call *Call) DigestRead() {
-	if complete := call.Status == OK || call.Status == Lost; call.Err != nil || !complete {
-		return
-	}
-	call.Status, call.Digests = OK, make([]chunk.Digest, len(call.Codes))
-	chunk.Digests(call.Digests, call.Chunk, call.Offset/chunk.BlockSize, call.Codes, chunk.Pack(call.Codes, call.Dst))
-}
-
 // conclusiveParts returns aux1 of the reply to an OpTable; see Call.Conclusive.
 func conclusiveParts(e storeapi.DataPath, r *request) (parts uint64) {
 	for at := uint32(0); at < r.length; at += MaxData {
@@ -69,5 +55,5 @@ func conclusiveParts(e storeapi.DataPath, r *request) (parts uint64) {
 }
 
 // Conclusive reports what storeapi.DataPath.Conclusive says about the i-th block of a completed
-// OpTable. It is always false with older servers.
+// OpTable.
 func (call *Call) Conclusive(i int) bool { return call.Aux1&(1<<(i*chunk.BlockSize/MaxData)) != 0 }

@@ -73,10 +73,6 @@ func (w *work) finish(sc *serverConn, r *request, rep *reply, start int) {
 	if rep.status != OK {
 		w.out, rep.sums = w.out[:start+ReplySize], 0
 	}
-	if sc.hello.CRCOnly && (r.op == OpRead || r.op == OpReadLayer) {
-		payload := w.out[start+ReplySize:]
-		blocksToCRCs(r.chunk, r.offset, payload[:4*int(rep.sums)], payload[4*int(rep.sums):])
-	}
 	rep.payload = uint32(len(w.out) - start - ReplySize)
 	rep.put(w.out[start:])
 	sc.srv.stats.count(r, rep.status)

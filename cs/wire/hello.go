@@ -7,6 +7,12 @@ import (
 
 const helloSize = 68
 
+// knowsHashes is set in aux0 of the reply to a Hello, above the version, by a server that can
+// verify a chunk.BlockSum.
+const knowsHashes = 1 << 32
+
+var errNoHashes = fmt.Errorf("%w: the peer is older than version 0.5; upgrade and restart it", ErrVersion)
+
 // Hello opens a session.
 type Hello struct {
 	ClusterID [16]byte
@@ -19,8 +25,6 @@ type Hello struct {
 	Server uint32
 	// Peer: the client is a chunk server that pulls a replica. It may only read.
 	Peer bool
-	// CRCOnly: the client cannot verify a chunk.BlockSum, like those of versions 0.1 to 0.4.
-	CRCOnly bool
 	// Joins: the connection is a further one of a session that is open.
 	Joins bool
 }
@@ -42,12 +46,10 @@ func AppendHello(b []byte, h *Hello) []byte {
 	b = binary.LittleEndian.AppendUint64(b, h.Session)
 	b = binary.LittleEndian.AppendUint32(b, h.Server)
 	b = binary.LittleEndian.AppendUint32(b, Version)
-	var peer, hashes, joins byte
+	const hashes = 1
+	var peer, joins byte
 	if h.Peer {
 		peer = 1
-	}
-	if !h.CRCOnly {
-		hashes = 1
 	}
 	if h.Joins {
 		joins = 1
@@ -72,6 +74,9 @@ func DecodeHello(b []byte) (h Hello, err error) {
 	if b[56] > 1 {
 		return h, fmt.Errorf("%w: invalid peer type %d in the handshake", ErrProtocol, b[56])
 	}
-	h.Peer, h.CRCOnly, h.Joins = b[56] == 1, b[57] == 0, b[58] != 0
+	if b[57] == 0 {
+		return h, errNoHashes
+	}
+	h.Peer, h.Joins = b[56] == 1, b[58] != 0
 	return h, nil
 }

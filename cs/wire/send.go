@@ -90,9 +90,6 @@ func (c *Conn) transmit(call *Call, w *window, cost int, now time.Duration) bool
 	w.used += cost
 	s.uses++
 	s.encode(uint64(s.uses)<<32 | uint64(i))
-	if c.crcOnly && (call.Op == OpWrite || call.Op == OpAtomic) {
-		blocksToCRCs(call.Chunk, call.Offset, s.head[RequestSize:], call.Data)
-	}
 	end := c.out.push(s.head, nil)
 	if len(call.Data) > 0 {
 		end = c.out.push(call.Data, nil)

@@ -9,8 +9,8 @@
 // that is stored. A header that does not verify, or that announces more than the limits below, ends
 // the connection.
 //
-// Versions 0.1 to 0.4 know only chunk.BlockCRC. The Hello and its reply say whether a side knows
-// both, and the checksums that accompany data are converted for one that does not (crc_only.go).
+// Versions 0.1 to 0.4 know only chunk.BlockCRC. The Hello and its reply say that a side knows
+// both, and one that does not is refused.
 //
 //	request, 64 bytes
 //	 0 u32 magic "PSQ1"        4 u8 op     5 u8 flags     6 u16 sums: number of u32 sums that
@@ -138,7 +138,6 @@
 //     connections and on the cost of jobs, which includes replies that the peer has not taken yet.
 //     At the limit it stops reading. The windows keep a client below the limit unless more than
 //     about 20 of its volumes saturate the disk at once, or the whole server is short of memory.
-//     Older clients have no windows.
 //
 // # Locks
 //
@@ -223,17 +222,16 @@ const (
 	// layer when it is written.
 	OpBegin
 	// OpDigest is OpTable of at most MaxData, and also returns a chunk.Digest of each block, so that
-	// replicas can be compared without sending their data (R23). Older servers answer BadRequest.
+	// replicas can be compared without sending their data (R23).
 	OpDigest
 	// OpDigestLayer is OpDigest of one layer alone, like OpTableLayer.
 	OpDigestLayer
 	// OpOwnTable is OpTable without the blocks that the replica reads from its pack. aux1 of the reply
-	// is the ID of the pack, or 0. Older servers answer BadRequest.
+	// is the ID of the pack, or 0.
 	OpOwnTable
 	// OpHistory asks the source of a rebuild about its recent writes. aux0 of the reply is Clean or 0.
 	// Bit i of aux1 is set if the i-th MiB from `offset` on is unchanged since the version in `epoch`.
 	// With FlagFormer and version 0, aux1 is History.CleanAt instead.
-	// Older servers answer BadRequest.
 	OpHistory
 )
 
@@ -259,7 +257,7 @@ const (
 	// power must hide.
 	FlagClone
 	// FlagDiscard (OpWrite): like OpZero, the write may use the disk's reserve, for example because
-	// the client has zeroed a part of its blocks for a discard. Older servers ignore the flag.
+	// the client has zeroed a part of its blocks for a discard.
 	FlagDiscard
 	// FlagOwn (reads of peers): the blocks that the replica reads from its pack are absent. Older
 	// servers have no packs.
@@ -302,14 +300,14 @@ type Load uint8
 const (
 	Light   Load = iota
 	Busy         // many requests or bytes
-	Seeking      // few requests, which saturate the disk; peers up to 0.4 take it for Light
+	Seeking      // few requests, which saturate the disk
 )
 
 // Clean in aux0 of a good reply to OpHistory: the replica is not in the activity log (R7clean).
 const Clean = 1
 
 // Cached in aux1 of a good reply to OpRead: the read did not need the disk, so the reply does not
-// show that the disk works. Older servers never set it.
+// show that the disk works.
 const Cached = 1
 
 // ErrProtocol marks a frame that is not of this protocol; the connection is closed.

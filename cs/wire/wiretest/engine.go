@@ -8,7 +8,6 @@ package wiretest
 import (
 	"slices"
 	"sync"
-	"sync/atomic"
 
 	"pstorage/cs/chunk"
 	"pstorage/cs/store"
@@ -30,9 +29,6 @@ type replica struct {
 
 // Engine is a store.Engine in memory.
 type Engine struct {
-	// NoDigests makes the engine refuse digests, as old servers do.
-	NoDigests atomic.Bool
-
 	mu     sync.Mutex
 	epochs map[uint64]uint64
 	chunks map[chunk.ID]*replica
@@ -275,9 +271,6 @@ func (e *Engine) OwnTable(id chunk.ID, a storeapi.Access, off, length uint32, co
 // Digests implements storeapi.DataPath.
 func (e *Engine) Digests(id chunk.ID, a storeapi.Access, off, length uint32, codes []uint32, digests []chunk.Digest, alone bool) error {
 	e.slow("Digests")
-	if e.NoDigests.Load() {
-		return fail(id, storeapi.ErrInvalid)
-	}
 	packed, err := e.read(id, a, off, length, codes, nil, alone)
 	if err == nil {
 		chunk.Digests(digests, id, off/chunk.BlockSize, codes, packed)
