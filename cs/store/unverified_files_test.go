@@ -96,6 +96,7 @@ func TestAnUnverifiedReplicaSuppliesBlocksDespiteItsHeaderOrSize(t *testing.T) {
 }
 
 func TestACrashWhileAFileIsRestoredUncoversNothing(t *testing.T) {
+	effort.Slow(t)
 	for _, kind := range []string{"data truncated", "table truncated"} {
 		for _, legacy := range []bool{false, true} {
 			for step, done := 1, false; !done; step++ {

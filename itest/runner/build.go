@@ -25,10 +25,14 @@ type build struct {
 	emulator string
 }
 
+// quickDependencies compiles the libraries faster, for a build that shares them with no other.
+var quickDependencies = []string{"-gcflags=std=-dwarf=false", "-gcflags=github.com/...=-dwarf=false -l",
+	"-gcflags=golang.org/...=-dwarf=false -l", "-gcflags=google.golang.org/...=-dwarf=false -l"}
+
 var (
 	testBuild    = build{}
 	shippedBuild = build{name: "shipped", shipped: true}
-	raceBuild    = build{name: "race", flags: []string{"-race"}, env: []string{"CGO_ENABLED=1"}}
+	raceBuild    = build{name: "race", flags: append(quickDependencies, "-race"), env: []string{"CGO_ENABLED=1"}}
 )
 
 // lazyCollector saves the third of their time that compilers and tests spend collecting garbage.

@@ -9,9 +9,9 @@
 // test programs before it starts one. So tests in real time never share the machine with a compiler
 // or a simulation. Results are never cached, and a failed test is never repeated.
 //
-// A stage can be narrowed to the tests of ci-tests.txt (selection.go), or to those that a branch has
-// changed (changed.go). A resumed run leaves out the tests that the logs show as passed. Each stage
-// reports its slowest tests, and whether it has exceeded its budget.
+// A stage can be narrowed to the tests of ci-tests.txt (selection.go), or to those that a branch
+// has changed (changed.go). A resumed run leaves out the tests that the logs show as passed. Each
+// stage reports its slowest tests, and whether it has exceeded its budget.
 //
 // Some stages run the tests of the previous release against today's binary (compatibility.go).
 //

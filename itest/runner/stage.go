@@ -23,8 +23,9 @@ import (
 )
 
 const (
-	// jobTimeout only ends tests that hang.
-	jobTimeout = 30 * time.Minute
+	// jobTimeout and shortTimeout only end tests that hang.
+	jobTimeout   = 30 * time.Minute
+	shortTimeout = 10 * time.Minute
 	// maxJobs bounds the memory and the scratch space that a stage needs on a large machine.
 	maxJobs = 8
 )
@@ -214,7 +215,11 @@ func (s stage) runJob(ctx context.Context, j job, env []string) (result, error) 
 	if err != nil {
 		return result{}, err
 	}
-	args := []string{"-test.v=test2json", "-test.paniconexit0", "-test.count=1", fmt.Sprint("-test.timeout=", jobTimeout), fmt.Sprint("-test.short=", s.short)}
+	timeout := jobTimeout
+	if s.short && !s.slow {
+		timeout = shortTimeout
+	}
+	args := []string{"-test.v=test2json", "-test.paniconexit0", "-test.count=1", fmt.Sprint("-test.timeout=", timeout), fmt.Sprint("-test.short=", s.short)}
 	args = append(args, "-test.run="+pattern(j.run), "-test.skip="+pattern(j.skip))
 	command := s.build.command(ctx, j.program, append(args, s.flags...)...)
 	// Unlike a pipe, a file does not make us wait for processes that a crashed test leaves behind.

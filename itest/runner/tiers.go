@@ -62,7 +62,7 @@ var (
 			env: []string{"SEEDS=1"}, budget: 90 * time.Second},
 		{name: "ci-programs", packages: isEndToEnd, tests: buildsProgram, selection: listedForCI, product: &testBuild},
 		{name: "ci-e2e", packages: isEndToEnd, omits: buildsProgram, selection: listedForCI, flags: e2eFlags,
-			product: &testBuild, budget: 4 * time.Minute},
+			product: &testBuild, budget: 3 * time.Minute},
 	}
 )
 
@@ -129,7 +129,6 @@ var (
 	isSimulation = under("itest/sim", "itest/model")
 	isEndToEnd   = under("itest/e2e", "itest/harness", "itest/smoke")
 	isUpgrade    = under("itest/e2e/upgrade")
-	isDataPath   = under("blockstore", "cs", "target")
 	isConcurrent = under("blockstore", "cs", "target", "ha", "meta/leader", "meta/chunks/sessions", "meta/internal")
 	// isCore selects the packages that store and serve data, and the linter. Compiling and linking the
 	// tests of all others would almost double the time of a first make test.
@@ -140,6 +139,12 @@ var (
 func isUnit(dir string) bool { return !isSimulation(dir) && !isEndToEnd(dir) }
 
 func isOther(dir string) bool { return isUnit(dir) && !isCore(dir) }
+
+// isDataPath selects the packages in which goroutines share the requests of clients.
+func isDataPath(dir string) bool {
+	return dir == "cs" || under("blockstore", "cs/journal", "cs/store", "cs/wire",
+		"target/forward", "target/internal", "target/iscsi", "target/nbd", "target/scsi", "target/vhost")(dir)
+}
 
 func isMainSuite(dir string) bool { return dir == "itest/e2e" || dir == "itest/smoke" }
 

@@ -1,7 +1,8 @@
 // Package effort scales tests down for short runs (go test -short).
 //
 // Short runs serve "make test", which must be quick, and the race detector, which makes a test many
-// times as expensive and finds a race in the first seeds. The long tier runs all tests at full size.
+// times as expensive and finds a race in the first seeds. The long tier runs all tests at full
+// size.
 package effort
 
 import (
