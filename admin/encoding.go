@@ -35,8 +35,6 @@ func (c *Client) warnOfAddedReplicas(ctx context.Context, file *metapb.FileInfo)
 	switch {
 	case scheme.Parity == 0 || c.config.Notify == nil:
 		return
-	case int(effective) <= scheme.Parity:
-		c.notify(Warning, "encoding %v survives only %s until all metadata servers are upgraded", scheme, english.Count(effective-1, "failure"))
 	case requested == 0 && file.Path == "/":
 		requested = fsm.DefaultReplicas
 	case requested == 0:

@@ -23,11 +23,13 @@ const (
 	daemonStartTimeout = 5 * time.Minute
 )
 
+var errNoHostService = Errorf(Refused, "this connection cannot make requests about hosts")
+
 // callHosts sends a request about a host. what is the subject of its errors.
 func callHosts[R, T any](ctx context.Context, c *Client, what string, method rpc[metapb.HostsClient, R, T], request R) (reply T, err error) {
 	err = c.Call(ctx, func(ctx context.Context, conn *Conn) (err error) {
 		if conn.Client == nil { // Config.Dial has supplied only some services
-			return status.Error(codes.Unimplemented, "no such service")
+			return errNoHostService
 		}
 		reply, err = method(metapb.NewHostsClient(conn.Client), ctx, request)
 		return err

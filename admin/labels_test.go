@@ -1,18 +1,14 @@
 package admin_test
 
 import (
-	"context"
 	"fmt"
 	"slices"
 	"sync"
 	"testing"
 
-	"google.golang.org/grpc"
-
 	"pstorage/admin"
 	"pstorage/admin/views"
 	"pstorage/blockstore/blocktest"
-	"pstorage/meta/metapb"
 )
 
 const someUUID = "0b7cbb52-6f0c-4d4e-9c53-5d3f1c1f7a10"
@@ -132,11 +128,4 @@ func TestAVolumeInUseIsClonedBySeveralCallers(t *testing.T) {
 	}
 	wantError(t, errorOnly(c.CreateClones(ctx, "demo", []string{"x"}, admin.CloneOptions{Size: 1 << 20})), admin.Invalid, "cannot be smaller")
 	wantError(t, errorOnly(c.CreateClones(ctx, "absent", []string{"x"}, options)), admin.NotFound, "absent")
-}
-
-// oldMeta answers like a metadata server of a release that reports no level.
-type oldMeta struct{ metapb.MetaClient }
-
-func (oldMeta) Members(context.Context, *metapb.MembersRequest, ...grpc.CallOption) (*metapb.MembersReply, error) {
-	return &metapb.MembersReply{}, nil
 }

@@ -25,7 +25,8 @@ func TestAnExportWarnsOfEachHostWhoseGuestsItExcludes(t *testing.T) {
 	ok(a.CreateVolume(ctx, "single", admin.VolumeOptions{Size: 1 << 30}))
 	ok(a.CreateVolume(ctx, "shared", admin.VolumeOptions{Size: 1 << 30}))
 	for _, host := range []string{"a", "b", "c"} {
-		ok(conn.Targets.Sync(ctx, &targetpb.SyncRequest{Host: host, HostName: host, HostId: id(host), Place: host + "/1", Incarnation: 1}))
+		ok(conn.Targets.Sync(ctx, &targetpb.SyncRequest{Features: uint32(targetpb.Current), Host: host, HostName: host, HostId: id(host),
+			Place: host + "/1", Incarnation: 1}))
 		ok(a.Attach(ctx, "shared", admin.AttachOptions{Host: host, HostID: id(host), ReadOnly: host == "b"}))
 	}
 	users := map[string][]string{"single": {"a"}, "shared": {"a", "b"}}
@@ -43,7 +44,7 @@ func TestAnExportWarnsOfEachHostWhoseGuestsItExcludes(t *testing.T) {
 	} {
 		for _, host := range users[test.volume] {
 			client := &metapb.Client{Id: bytes.Repeat([]byte(host), 16), Incarnation: 1, Host: host, HostId: id(host)}
-			_, _ = conn.Meta.Open(ctx, &metapb.OpenRequest{Client: client, Path: "/" + test.volume, Forwards: true}) // a route is an error
+			_, _ = conn.Meta.Open(ctx, &metapb.OpenRequest{KeepsPromise: true, Client: client, Path: "/" + test.volume, Forwards: true}) // a route is an error
 		}
 		warned = ""
 		if ok(a.ExportNBD(ctx, test.volume, test.export)); warned != test.want {

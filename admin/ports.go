@@ -2,6 +2,7 @@ package admin
 
 import (
 	"context"
+	"errors"
 	"net"
 
 	"pstorage/meta/metapb"
@@ -12,7 +13,11 @@ import (
 // passes if the cluster has no other host.
 func (c *Client) CheckDataPort(ctx context.Context, host, address string) error {
 	check := func(address string) (*metapb.CheckPortReply, error) {
-		return callHosts(ctx, c, "test the data port", metapb.HostsClient.CheckPort, &metapb.CheckPortRequest{Host: host, Address: address})
+		reply, err := callHosts(ctx, c, "test the data port", metapb.HostsClient.CheckPort, &metapb.CheckPortRequest{Host: host, Address: address})
+		if errors.Is(err, errNoHostService) {
+			return nil, nil
+		}
+		return reply, err
 	}
 	if address == "" {
 		reply, err := check("")

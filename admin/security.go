@@ -48,9 +48,6 @@ func (c *Client) RevokeNode(ctx context.Context, which string, force bool) (*Rev
 	if err != nil {
 		return nil, c.Explain("node "+which, err)
 	}
-	if reply.GetRemainingTokens() > 0 {
-		c.notify(Warning, "unused tokens issued by this host remain valid; upgrade all metadata servers, then run list-tokens and revoke-token")
-	}
 	c.warnOfReusableTokens(ctx)
 	return &Revocation{node, uint64(reply.GetRevokedTokens()), views.NewRemovals(&metapb.RemoveServersReply{Servers: reply.GetServers()})}, nil
 }
@@ -171,7 +168,7 @@ func (c *Client) setProtection(ctx context.Context, request *metapb.SetProtectio
 func (c *Client) Authority(ctx context.Context) ([]byte, error) {
 	reply, err := c.listNodes(ctx, "authority")
 	if err == nil && len(reply.GetAuthority()) == 0 {
-		err = Errorf(Unavailable, "the cluster has no certificate authority yet; one is created after all metadata servers are upgraded")
+		err = Errorf(Unavailable, "the cluster has no certificate authority yet; try again shortly")
 	}
 	return reply.GetAuthority(), err
 }

@@ -60,7 +60,7 @@ func TestAMachineCannotPoseAsAnotherHost(t *testing.T) {
 	b, _ := c.invited(admin, "b", trust.Client)
 	leases := &metapb.Client{Id: slices.Repeat([]byte{1}, fsm.ClientIDSize), Incarnation: 1}
 	sync := func(from *client.Client, id, name, place string) error {
-		return errorOf(from.Sync(ctx, &targetpb.SyncRequest{HostId: id, Host: name, Place: place, Leaving: true}))
+		return errorOf(from.Sync(ctx, &targetpb.SyncRequest{Features: uint32(targetpb.Current), HostId: id, Host: name, Place: place, Leaving: true}))
 	}
 	wantCode(t, "before a has served, as after an upgrade", sync(b, "id-b", "a", "there"), codes.PermissionDenied)
 	wantCode(t, "a under a new name", sync(a, "id-a", "renamed", "here"), codes.OK)
@@ -70,7 +70,8 @@ func TestAMachineCannotPoseAsAnotherHost(t *testing.T) {
 		if err != nil {
 			return err
 		}
-		_ = stream.Send(&hapb.FromNode{Number: 1, Hello: &hapb.Hello{HostId: "id-a", Name: "b", Place: "there", Client: make([]byte, fsm.ClientIDSize)}})
+		_ = stream.Send(&hapb.FromNode{Number: 1, Hello: &hapb.Hello{Features: uint32(targetpb.Current),
+			HostId: "id-a", Name: "b", Place: "there", Client: make([]byte, fsm.ClientIDSize)}})
 		return errorOf(stream.Recv())
 	}
 	for what, err := range map[string]error{
@@ -101,7 +102,7 @@ func TestAHostNameBelongsToTheMachineThatReportsUnderIt(t *testing.T) {
 		from, _ := c.invited(admin, machine, trust.Client)
 		stream, err := metapb.NewDaemonsClient(from).Attend(ctx)
 		if err == nil {
-			err = stream.Send(&metapb.FromDaemon{Hello: &metapb.Daemon{Id: machine, Kind: "targetd", Name: "targetd", Host: "node1"}})
+			err = stream.Send(&metapb.FromDaemon{Hello: &metapb.Daemon{Id: machine, Kind: "targetd", Name: "targetd", Host: "node1", ChecksDeletion: true}})
 		}
 		if err == nil {
 			_, err = stream.Recv() // the first probe: it is listed

@@ -135,11 +135,11 @@ func (m *membership) application(who join.Applicant) (*fsmpb.AdmitNode, error) {
 	return c, err
 }
 
-// certify gives the cluster its certificate authority, as soon as all metadata servers know of
-// such: the one that its first metadata server was created with, or else a new one.
+// certify gives the cluster its certificate authority: the one that its first metadata server was
+// created with, or else a new one.
 func (m *membership) certify() {
 	missing := false
-	err := m.t.View(func(v *fsm.View) error { missing = v.KnowsTrust() && v.Protection().Authority == nil; return nil })
+	err := m.t.View(func(v *fsm.View) error { missing = v.Protection().Authority == nil; return nil })
 	if err != nil || !missing {
 		return
 	}

@@ -194,7 +194,7 @@ func TestAChunkServerBelongsToItsMachine(t *testing.T) {
 	wantCode(t, "another's", starting(second), codes.PermissionDenied)
 	stream, err := second.client().Attach(ctx)
 	if err == nil {
-		err = stream.Send(&metapb.FromServer{Message: &metapb.FromServer_Register{Register: &metapb.Register{Id: made.Id}}})
+		err = stream.Send(&metapb.FromServer{Message: &metapb.FromServer_Register{Register: &metapb.Register{Id: made.Id, TriesClearing: true}}})
 	}
 	if err == nil {
 		_, err = stream.Recv()

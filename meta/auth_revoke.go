@@ -93,13 +93,10 @@ func (m *membership) storedOn(ctx context.Context, node []byte) (servers []*meta
 	return servers, err
 }
 
-// place notes on which machines the metadata servers run, as soon as all of them know of that.
+// place notes on which machines the metadata servers run.
 func (m *membership) place() {
 	var found []*fsmpb.BindMember
 	_ = m.t.View(func(v *fsm.View) error {
-		if !v.KnowsMachines() {
-			return nil
-		}
 		for _, member := range v.MetadataServers() {
 			n := fsm.MemberNumber(member.Id)
 			if node := m.machineOf(n); v.CertifiedNode(node) != nil && string(node) != string(member.Node) {

@@ -44,20 +44,11 @@ func (m *membership) CreateToken(ctx context.Context, in *metapb.CreateTokenRequ
 	}
 	now := time.Now().Unix()
 	token := &fsmpb.JoinToken{Id: in.Id, Hash: in.Hash, Roles: roles.String(), Expires: now + in.Seconds, Reusable: in.Reusable,
-		WrappingKey: in.WrappingKey}
-	err = m.t.View(func(v *fsm.View) error {
-		if !v.KnowsAccess() {
-			return nil
-		}
-		token.Created = now
-		if peer, proven := transport.PeerOf(ctx); proven {
-			token.Issuer = peer.Node[:]
-		}
-		return nil
-	})
-	if err == nil {
-		_, err = m.t.Propose(ctx, &fsmpb.Command{Command: &fsmpb.Command_AddToken{AddToken: &fsmpb.AddToken{Token: token, Now: now}}})
+		WrappingKey: in.WrappingKey, Created: now}
+	if peer, proven := transport.PeerOf(ctx); proven {
+		token.Issuer = peer.Node[:]
 	}
+	_, err = m.t.Propose(ctx, &fsmpb.Command{Command: &fsmpb.Command_AddToken{AddToken: &fsmpb.AddToken{Token: token, Now: now}}})
 	if err != nil {
 		return nil, leader.Status(err)
 	}
@@ -104,12 +95,9 @@ func includeTokens(v *fsm.View, c *fsmpb.RevokeNode, reply *metapb.RevokeNodeRep
 	if err != nil || !roles.Any(trust.Admin) || node.GetRevoked() != 0 {
 		return
 	}
-	c.UnattributedTokens = v.KnowsAccess()
+	c.UnattributedTokens = true
 	for _, t := range usableTokens(v) {
-		switch {
-		case !v.KnowsAccess():
-			reply.RemainingTokens++
-		case t.Created == 0 || bytes.Equal(t.Issuer, c.Id):
+		if t.Created == 0 || bytes.Equal(t.Issuer, c.Id) {
 			reply.RevokedTokens++
 		}
 	}

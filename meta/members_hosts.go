@@ -20,9 +20,6 @@ func (m memberControl) HandOver(to *metapb.Mds) error {
 func (m *membership) nameHosts() {
 	var changed []*fsmpb.NameMember
 	_ = m.t.View(func(v *fsm.View) error { // without a state, this leader is ending
-		if v.Level() < fsm.HostsLevel {
-			return nil
-		}
 		for _, member := range v.MetadataServers() {
 			c := m.hostOf(fsm.MemberNumber(member.Id))
 			if c.Host != "" && (c.Host != member.Host || c.HostName != member.HostName) {

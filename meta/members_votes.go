@@ -48,7 +48,7 @@ func (m *membership) assess(v *fsm.View, peers []peer) {
 		if h := m.reports[p.id]; h != nil && !p.self {
 			down, p.lagging = min(down, time.Since(h.at)), h.lag.length(h.at) >= lagTime
 		}
-		p.dead = !p.up && down > max(timeout, upFor) && v.Level() >= fsm.VotesLevel
+		p.dead = !p.up && down > max(timeout, upFor)
 	}
 	if slices.ContainsFunc(peers, peer.ready) {
 		locate(v, peers)

@@ -191,7 +191,7 @@ func (o otherServers) agree(ctx context.Context, id *identity, address string) e
 	case reply.Removed:
 		return fsm.ErrRemoved
 	case reply.Address != address:
-		return errors.New("the metadata leader runs an older version; upgrade it first")
+		return fmt.Errorf("the metadata leader has kept the address %s", reply.Address)
 	}
 	return nil
 }

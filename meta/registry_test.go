@@ -106,7 +106,7 @@ func TestTheRegistryIsInSnapshots(t *testing.T) {
 	c := found(t, 1)
 	cl := c.client()
 	x := withTarget(t, cl, "t", "10.0.0.1")
-	o, err := cl.Open(within(t), &metapb.OpenRequest{Client: &metapb.Client{Id: bytes.Repeat([]byte{7}, fsm.ClientIDSize)},
+	o, err := cl.Open(within(t), &metapb.OpenRequest{KeepsPromise: true, Client: &metapb.Client{Id: bytes.Repeat([]byte{7}, fsm.ClientIDSize)},
 		Path: x.Luns[0].Path, Initiators: true})
 	if err != nil {
 		t.Fatal(err)

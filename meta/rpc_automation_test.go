@@ -13,7 +13,6 @@ import (
 
 	"pstorage/meta/fsm"
 	"pstorage/meta/metapb"
-	"pstorage/meta/raft/requestid"
 	"pstorage/meta/trust"
 	"pstorage/meta/trust/join"
 )
@@ -70,24 +69,6 @@ func TestHostsJoinWithAReusableTokenUntilItIsRevoked(t *testing.T) {
 	if err := (&machine{c: c, name: "c"}).withToken(token); err == nil {
 		t.Error("a host has joined with a revoked token")
 	}
-}
-
-// Below the level a call is refused. It must not take effect without its terms.
-func TestTermsNeedTheLevel(t *testing.T) {
-	c := &servers{t: t, level: 11} // the last without automation
-	c.run(1)
-	m, ctx, key := c.client(), within(t), make([]byte, fsm.ClaimSize)
-	create := &metapb.CreateRequest{Path: "/v", Size: 1 << 20}
-	for i, err := range []error{
-		errorOf(m.Create(requestid.WithPrecondition(ctx, &metapb.Precondition{Path: "/"}), create)),
-		errorOf(m.Create(requestid.WithClaim(ctx, key, key), create)),
-		errorOf(metapb.NewAutomationClient(m).CreateApiToken(ctx, apiTokenRequest("ci", 0))),
-	} {
-		if status.Code(err) != codes.FailedPrecondition || !strings.Contains(err.Error(), "upgrade all metadata servers") {
-			t.Errorf("call %d: %v", i, err)
-		}
-	}
-	sure(m.Create(ctx, create))
 }
 
 // setClocks gives the leader a date that is off by so much, and lets time pass on its request

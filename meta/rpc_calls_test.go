@@ -38,7 +38,7 @@ func TestASnapshotIsTakenWithTheHelpOfItsHolder(t *testing.T) {
 		t.Fatal(err)
 	}
 	me := &metapb.Client{Id: slices.Repeat([]byte{7}, 16), Host: "h"}
-	opened, err := c.Open(ctx, &metapb.OpenRequest{Client: me, Path: "/f"})
+	opened, err := c.Open(ctx, &metapb.OpenRequest{KeepsPromise: true, Client: me, Path: "/f"})
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -131,9 +131,6 @@ func (s *Server) deduplicate(ctx context.Context, req any, info *grpc.UnaryServe
 	if err != nil {
 		return nil, leader.Status(err)
 	}
-	if !past.recorded && call.terms == nil {
-		return handler(ctx, req)
-	}
 	if attempt.Repeat {
 		requestid.MarkChecked(ctx)
 	}
@@ -157,7 +154,6 @@ func (s *Server) deduplicate(ctx context.Context, req any, info *grpc.UnaryServe
 
 // pastRequest is what the state knows of earlier attempts of a call.
 type pastRequest struct {
-	recorded  bool // the cluster's level allows recording requests
 	found     bool
 	result    any
 	forgotten bool // an earlier attempt may have been removed from the record
@@ -170,7 +166,6 @@ func (t *term) lookUpRequest(ctx context.Context, c *call, attempt requestid.Att
 		}
 	}
 	err = t.View(func(v *fsm.View) error {
-		past.recorded = v.KnowsRequests()
 		if claim := c.terms.GetKey(); len(claim) > 0 {
 			past.result, past.found = v.StepResult(claim, c.key[:])
 			return nil

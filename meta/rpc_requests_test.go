@@ -92,7 +92,7 @@ func changeVolumes(ctx context.Context, c *client.Client) {
 	sure(c.SetSchedule(ctx, &metapb.SetScheduleRequest{Path: "/d/v"}))
 	sure(c.SetExport(ctx, &metapb.SetExportRequest{Export: &metapb.Export{Name: "e", Path: "/d/v"}}))
 	sure(c.DeleteExport(ctx, &metapb.DeleteExportRequest{Name: "e"}))
-	o := sure(c.Open(ctx, &metapb.OpenRequest{Client: me, Path: "/d/v", Lengths: true, SetsLength: true}))
+	o := sure(c.Open(ctx, &metapb.OpenRequest{KeepsPromise: true, Client: me, Path: "/d/v", Lengths: true, SetsLength: true}))
 	sure(c.Settled(ctx, &metapb.SettledRequest{Client: me, File: o.File.Id, Epoch: o.Epoch}))
 	sure(c.SetLength(ctx, &metapb.SetLengthRequest{Client: me, File: o.File.Id, Epoch: o.Epoch, Size: 3 << 30, Capacity: 3 << 30}))
 	sure(c.SaveReservations(ctx, &targetpb.SaveReservationsRequest{File: o.File.Id, Client: me.Id, Epoch: o.Epoch, State: []byte("x")}))
@@ -103,7 +103,7 @@ func changeVolumes(ctx context.Context, c *client.Client) {
 func changeSnapshots(ctx context.Context, c *client.Client) {
 	me, id := &metapb.Client{Id: slices.Repeat([]byte{2}, 16), Host: "h"}, slices.Repeat([]byte{9}, 16)
 	sure(c.Create(ctx, &metapb.CreateRequest{Path: "/s", Size: 1 << 30}))
-	o := sure(c.Open(ctx, &metapb.OpenRequest{Client: me, Path: "/s"}))
+	o := sure(c.Open(ctx, &metapb.OpenRequest{KeepsPromise: true, Client: me, Path: "/s"}))
 	sure(c.Settled(ctx, &metapb.SettledRequest{Client: me, File: o.File.Id, Epoch: o.Epoch}))
 	orders := sure(c.Orders(ctx, &metapb.OrdersRequest{Client: me}))
 	var holder sync.WaitGroup
@@ -115,7 +115,7 @@ func changeSnapshots(ctx context.Context, c *client.Client) {
 	sure(c.CloseFile(ctx, &metapb.CloseFileRequest{Client: me, File: o.File.Id, Epoch: o.Epoch, Clean: true}))
 	sure(c.ProtectSnapshot(ctx, &metapb.ProtectSnapshotRequest{Id: id}))
 	sure(c.Clone(ctx, &metapb.CloneRequest{Path: "/s", Snapshot: "one", NewPath: "/clone"}))
-	o = sure(c.Open(ctx, &metapb.OpenRequest{Client: me, Path: "/clone", ReadsParent: true}))
+	o = sure(c.Open(ctx, &metapb.OpenRequest{KeepsPromise: true, Client: me, Path: "/clone", ReadsParent: true}))
 	sure(c.Settled(ctx, &metapb.SettledRequest{Client: me, File: o.File.Id, Epoch: o.Epoch}))
 	sure(c.Flatten(ctx, &metapb.FlattenRequest{Path: "/clone"}))
 	sure(c.Flattened(ctx, &metapb.FlattenedRequest{Client: me, File: o.File.Id, Epoch: o.Epoch}))

@@ -47,7 +47,7 @@ func (s *Server) admitTenant(ctx context.Context, req any, info *grpc.UnaryServe
 func (s *Server) tenantOfEvent(ctx context.Context) (tenant string) {
 	if path := requestid.IncomingTenant(ctx); path != "" {
 		_ = s.View(func(v *fsm.View) error { // without a state, no event is written
-			if v.KnowsTenants() && v.IsTenant(path) {
+			if v.IsTenant(path) {
 				tenant = path
 			}
 			return nil

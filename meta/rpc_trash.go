@@ -54,17 +54,11 @@ func (s trashService) PurgeTrash(ctx context.Context, in *metapb.PurgeTrashReque
 
 // momentOf returns the time for a command that can start a retention time in the trash, or else
 // nil.
-func (t *term) momentOf(c *fsmpb.Command) (m *fsmpb.Moment) {
+func (t *term) momentOf(c *fsmpb.Command) *fsmpb.Moment {
 	if !fsm.MayTrash(c) && c.GetChangeReview().GetAccept() == nil {
 		return nil
 	}
-	_ = t.View(func(v *fsm.View) error { // without a state, the command fails
-		if v.Level() >= fsm.TrashLevel {
-			m = &fsmpb.Moment{Unix: t.clock.date().Unix(), Clock: int64(t.clock.now())}
-		}
-		return nil
-	})
-	return m
+	return &fsmpb.Moment{Unix: t.clock.date().Unix(), Clock: int64(t.clock.now())}
 }
 
 // termClock implements trash.Clock and targets.Clock with the request clock.

@@ -56,6 +56,8 @@ func oldSender(message any) (_ program, isOld bool) {
 		return program{"client", m.Client.GetHost()}, !m.KeepsPromise
 	case *metapb.RenewRequest:
 		return program{"client", m.Client.GetHost()}, slices.ContainsFunc(m.Held, isOldRenewal)
+	case *metapb.GetChunksRequest: // a reader of a deleted snapshot would follow it into compacted data
+		return program{"client", ""}, m.Info && !m.ChecksDeletion
 	case *metapb.OpenSnapshotRequest: // a front end of 0.4 would ignore the host groups of a LUN
 		return program{"client", ""}, len(m.Id) == 0 && !m.KnowsMasks
 	}

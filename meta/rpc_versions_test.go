@@ -35,6 +35,7 @@ func TestEachHandshakeTellsTheOldestReleaseFromTheOneBefore(t *testing.T) {
 		"open":         {&metapb.OpenRequest{ChecksDeletion: true}, &metapb.OpenRequest{KeepsPromise: true}},
 		"lease":        {renew(&metapb.Held{WriteCache: new(uint32(0))}), renew(&metapb.Held{Promise: new(uint64(0))})},
 		"takeover":     {renew(&metapb.Held{}), renew(&metapb.Held{Unreconciled: []uint32{0}})},
+		"reader":       {&metapb.GetChunksRequest{Info: true}, &metapb.GetChunksRequest{Info: true, ChecksDeletion: true}},
 		"snapshot":     {&metapb.OpenSnapshotRequest{Name: "s"}, &metapb.OpenSnapshotRequest{Name: "s", KnowsMasks: true}},
 	} {
 		var programs oldPrograms

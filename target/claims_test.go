@@ -43,22 +43,7 @@ func TestADisconnectDuringAMetadataOutageIsRecordedAfterwards(t *testing.T) {
 	})
 }
 
-// olderMeta is a leader of 0.5, which stores a claim that it is asked to find.
-type olderMeta struct {
-	metapb.MetaClient
-	claims claim.Memory
-}
-
-func (m *olderMeta) BindNbdClient(ctx context.Context, b *metapb.NbdBinding, _ ...grpc.CallOption) (*metapb.BindNbdClientReply, error) {
-	recorded, err := m.claims.Add(ctx, claim.Claim{Name: b.Export, Client: b.Client, Data: b.Volume, Owner: b.Owner})
-	return &metapb.BindNbdClientReply{Recorded: recorded}, err
-}
-
-func (m *olderMeta) UnbindNbdClient(_ context.Context, b *metapb.NbdBinding, _ ...grpc.CallOption) (*metapb.UnbindNbdClientReply, error) {
-	return nil, m.claims.Remove(claim.Claim{Name: b.Export, Client: b.Client, Owner: b.Owner})
-}
-
-// BindNbdClient stores nothing, as below level 14.
+// BindNbdClient stores nothing.
 func (*cluster) BindNbdClient(context.Context, *metapb.NbdBinding, ...grpc.CallOption) (*metapb.BindNbdClientReply, error) {
 	return &metapb.BindNbdClientReply{Unchanged: true}, nil
 }

@@ -164,8 +164,7 @@ func TestExportsAreServedOnTheirHosts(t *testing.T) {
 	}
 }
 
-// While the metadata servers do not answer, no export can be opened. Metadata servers of a version
-// without exports have none.
+// While the metadata servers do not answer, no export can be opened.
 func TestNothingIsOpenedUnlessItIsKnownToBeExported(t *testing.T) {
 	c, x := newChosen()
 	c.mute = status.Error(codes.Unavailable, "no leader")
@@ -179,14 +178,6 @@ func TestNothingIsOpenedUnlessItIsKnownToBeExported(t *testing.T) {
 		if !errors.Is(err, ErrNotNow) {
 			t.Errorf("call %d: %v", i, err)
 		}
-	}
-	c.mute = status.Error(codes.Unimplemented, "unknown method")
-	if opened, _ := x.opens(t, local, "a"); !opened || x.names(t, local) != "a b d/e z@s" {
-		t.Errorf("of metadata servers that know no exports: %v, %s", opened, x.names(t, local))
-	}
-	x.Only = true
-	if opened, _ := x.opens(t, local, "a"); opened {
-		t.Error("served without being exported")
 	}
 }
 

@@ -102,7 +102,7 @@ func TestATargetMovesWithAndWithoutHighAvailability(t *testing.T) {
 	})
 	root, here := s.administrator().via(New(Config{Admin: client})), ok(client.ThisHost())
 	ok(ok(client.Conn()).Targets.Sync(t.Context(), // as the host's target daemon
-		&targetpb.SyncRequest{Host: here.Name, HostName: here.Shown, HostId: here.ID, Place: here.Boot + "/1", Incarnation: 1}))
+		&targetpb.SyncRequest{Features: uint32(targetpb.Current), Host: here.Name, HostName: here.Shown, HostId: here.ID, Place: here.Boot + "/1", Incarnation: 1}))
 	root.do(`POST /targets {"name":"t","portals":["127.0.0.1:3260"]}`)
 	ok(client.UnregisterTarget(t.Context(), "t", false))
 	root.send(`POST /targets/t/move {}`).fails(admin.Refused)

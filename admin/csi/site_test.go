@@ -229,7 +229,7 @@ func reportFull(full *atomic.Bool) grpc.UnaryClientInterceptor {
 			s.Allocatable, s.Rooms = &metapb.FileSpace{Capacity: 1 << 30}, nil
 		}
 		if s, is := reply.(*metapb.SpaceReply); is && full.Load() {
-			s.Placement = nil // as from an older leader
+			s.Placement = &metapb.Placement{Obstacle: "the pstorage cluster is full"}
 		}
 		return err
 	}

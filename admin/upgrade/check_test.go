@@ -94,3 +94,15 @@ func TestTheOrderIsFollowersLeaderChunkServersFrontEnds(t *testing.T) {
 		}
 	}
 }
+
+func TestNothingIsRestartedBesideADaemonThatWouldBeRefused(t *testing.T) {
+	mount := &metapb.Daemon{Kind: "mount", Host: "b", Version: "0.4.0", ChecksDeletion: true}
+	s := State{Daemons: []*metapb.Daemon{mount, {Kind: "targetd", Host: "a", Version: "0.6.0", ChecksDeletion: true}}}
+	if got := Passing(s.Obstacles()); len(got) != 1 || !strings.HasSuffix(got[0].What, "first: mount on b (0.4.0)") {
+		t.Errorf("got %v", got)
+	}
+	mount.SilentUnix = 1
+	if got := s.Obstacles(); len(got) > 0 {
+		t.Errorf("after the mount has ended: %v", got)
+	}
+}

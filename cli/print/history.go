@@ -95,7 +95,7 @@ func historyBlock(s views.Status) Block {
 	h := s.History
 	if h == nil || len(h.Samples) == 0 || h.Step == 0 {
 		return Block{Name: HistoryBlock, Columns: []Column{{"HISTORY", 0}},
-			Rows: []Row{{Cells: []Cell{label("no history yet, or the metadata servers run an older version")}}}}
+			Rows: []Row{{Cells: []Cell{label("no history yet")}}}}
 	}
 	span := fmt.Sprintf("since %s, in steps of %d min", shortTime(h.Samples[0].Start, now()), h.Step/60)
 	b := Block{Name: HistoryBlock, Note: forecastText(h.Forecast),

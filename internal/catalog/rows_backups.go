@@ -130,7 +130,7 @@ var (
 	JobsNoWorker = define(Row{
 		Code: "jobs-no-worker", System: Volumes, Severities: []Severity{Warning}, Runbook: "how-to/backup-schedules.md",
 		Meaning: "Background jobs are due, but no host with the admin role runs targetd.",
-		Remedy:  "start or upgrade targetd on a host that has the admin role",
+		Remedy:  "start targetd on a host that has the admin role",
 		Event:   Event{Settles: time.Minute, Ended: "background jobs are no longer waiting for a host"},
 	})
 )

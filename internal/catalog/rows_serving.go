@@ -40,12 +40,6 @@ var (
 		Remedy:  `run "pstorage shaman join" there`,
 		Event:   Event{Settles: restart, Ended: "it can fail over between all of its hosts"},
 	})
-	TargetdTooOld = define(Row{
-		Code: "targetd-too-old", System: Serving, Severities: []Severity{Warning}, Runbook: "how-to/upgrade.md",
-		Meaning: "A LUN has host groups, and a host runs an older targetd, which cannot serve it.",
-		Remedy:  "upgrade or stop that targetd",
-		Event:   Event{Settles: restart, Ended: "no targetd is too old for the LUNs any longer"},
-	})
 	VersionTooOld = define(Row{
 		Code: "version-too-old", System: Serving, Severities: []Severity{Warning}, Runbook: "how-to/upgrade.md",
 		Meaning: "A daemon, mount or other client is older than version 0.6, so the cluster refuses it.",

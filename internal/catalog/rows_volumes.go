@@ -79,7 +79,7 @@ var (
 	})
 	PackingStalled = define(Row{
 		Code: "packing-stalled", System: Volumes, Severities: []Severity{Warning}, Runbook: "how-to/erasure-coding.md",
-		Meaning: "Chunks cannot be packed, because too few failure domains are available or chunk servers are not upgraded. It also reports why " +
+		Meaning: "Chunks cannot be packed, because too few failure domains are available. It also reports why " +
 			"recover-packed cannot finish.",
 		Remedy: "start or add chunk servers, free space, or change the attributes encoding and compression",
 		Event:  Event{Settles: 10 * time.Minute, Together: true, Ended: "packing is no longer stalled"},
@@ -129,7 +129,7 @@ var (
 	LossSearch = define(Row{
 		Code: "loss-search", System: Volumes, Severities: []Severity{Warning, Unknown}, Runbook: "troubleshooting/lost-chunks.md", Transient: true,
 		Meaning: "The cluster is searching for lost blocks, and cannot tell yet whether a volume has any.",
-		Remedy:  "wait, and start or upgrade any chunk servers that are down or older than 0.5",
+		Remedy:  "wait, and start any chunk servers that are down",
 	})
 	BlocksLost = define(Row{
 		Code: "blocks-lost", System: Volumes, Severities: []Severity{Failure}, Runbook: "troubleshooting/corruption.md#clear-a-data-loss",
@@ -178,13 +178,13 @@ var (
 	MergeStalled = define(Row{
 		Code: "merge-stalled", System: Volumes, Severities: []Severity{Warning}, Runbook: "how-to/snapshots.md",
 		Meaning: "Deleted snapshots have waited 15 minutes for a chunk server to merge them.",
-		Remedy:  "start or upgrade the chunk server, or check its log, its disk and its free space",
+		Remedy:  "start the chunk server, or check its log, its disk and its free space",
 		Event:   Event{Level: Error, Ended: "the merge of deleted snapshots is no longer stalled"},
 	})
 	WritesNotDurable = define(Row{
 		Code: "writes-not-durable", System: Volumes, Severities: []Severity{Warning}, Runbook: "how-to/iscsi.md",
-		Meaning: "A volume's write cache is never flushed, or its front end is too old to disable the cache.",
-		Remedy:  `run "pstorage set-attr VOLUME write-cache=off", or upgrade and restart the front end`,
+		Meaning: "A volume's write cache is never flushed.",
+		Remedy:  `run "pstorage set-attr VOLUME write-cache=off"`,
 		Event:   Event{Level: Error, Settles: recovering, Ended: "no longer {has|have} an unsafe write cache"},
 	})
 	FrontEndGone = define(Row{

@@ -42,7 +42,8 @@ func TestAMessageThatWasReceivedGivesNoReason(t *testing.T) {
 	}
 }
 
-// storedRefusals are messages that tasks have stored. NAME stands for a name that a user has chosen.
+// storedRefusals are messages that tasks have stored. NAME stands for a name that a user has
+// chosen.
 var storedRefusals = map[string]string{
 	"/NAME: snapshot NAME: protected against deletion; unprotect it first": "PROTECTED",
 	"snapshot NAME: " + hasClones + ": /NAME, /NAME":                       "CLONED",

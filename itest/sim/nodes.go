@@ -14,6 +14,7 @@ import (
 	"pstorage/ha/address"
 	"pstorage/ha/agent"
 	"pstorage/meta/hapb"
+	"pstorage/meta/targetpb"
 )
 
 // node is a machine that takes part in high availability. Its daemon has the real agent, and holds
@@ -56,7 +57,8 @@ func (n *node) start() error {
 	link := &hapb.Link{Name: "eth0", Up: true, Networks: []string{netip.AddrFrom4([4]byte{10, 0, 0, byte(n.host.number)}).String() + "/24"}}
 	d.agent = agent.New(agent.Config{HA: hapb.NewHAClient(p.meta), Lease: p.store.NodeLease(),
 		Parts: d.part, Records: d, Logger: s.trace.logger(name), LeftOut: s.options.LeftOut,
-		Hello: &hapb.Hello{HostId: name, Name: name, Place: name, Client: []byte{15: byte(n.host.number)}, Incarnation: n.host.incarnation, AnyVolume: true},
+		Hello: &hapb.Hello{HostId: name, Name: name, Place: name, Client: []byte{15: byte(n.host.number)}, Incarnation: n.host.incarnation,
+			Features: uint32(targetpb.Current)},
 		Links: func([]netip.Addr) *hapb.Links { return &hapb.Links{Links: []*hapb.Link{link}} }, Load: func() *hapb.Load { return &hapb.Load{} }})
 	n.mu.Lock()
 	n.daemon = d

@@ -92,7 +92,7 @@ func (s *copySite) expectRefusals(open, report codes.Code) {
 	conn, err := s.api.Conn()
 	s.expect(err)
 	id, jobs := uuid.New(), metapb.NewJobsClient(conn.Client)
-	in := &metapb.OpenRequest{Client: &metapb.Client{Id: id[:], Incarnation: 1, Host: "stale"}, File: s.file, ReadsParent: true}
+	in := &metapb.OpenRequest{KeepsPromise: true, Client: &metapb.Client{Id: id[:], Incarnation: 1, Host: "stale"}, File: s.file, ReadsParent: true}
 	if isUnfinished := open != codes.NotFound; isUnfinished {
 		if _, err := conn.Meta.Open(s.ctx, in); status.Code(err) != codes.NotFound {
 			s.wrong("Open without an offer: %v", err)

@@ -11,6 +11,7 @@ import (
 	"pstorage/meta/fsm"
 	"pstorage/meta/hapb"
 	"pstorage/meta/leader"
+	"pstorage/meta/targetpb"
 )
 
 // joins has an actor's machine take part in high availability. leave ends that without a word, so
@@ -24,7 +25,7 @@ func (s *stage) joins(a *actor) (leave func()) {
 	s.need(err)
 	_, _, client := a.dev.(*blockstore.Volume).Lease()
 	attending := agent.New(agent.Config{HA: node, Lease: a.p.store.NodeLease(), Logger: s.trace.logger(name), Records: agent.Directory(filepath.Join(s.dir, name)),
-		Hello: &hapb.Hello{HostId: name, Name: name, Place: name, Client: client[:], Incarnation: a.p.host.incarnation},
+		Hello: &hapb.Hello{HostId: name, Name: name, Place: name, Client: client[:], Incarnation: a.p.host.incarnation, Features: uint32(targetpb.Current)},
 		Links: func([]netip.Addr) *hapb.Links { return &hapb.Links{} }, Load: func() *hapb.Load { return &hapb.Load{} }})
 	attending.Start()
 	s.until("the leader knows that the volumes end with the node", func() (yes bool) {

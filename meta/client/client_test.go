@@ -100,23 +100,6 @@ func (f *fake) Create(_ context.Context, in *metapb.CreateRequest) (*metapb.File
 	return f.files[in.Path], err
 }
 
-func (f *fake) Lookup(_ context.Context, in *metapb.LookupRequest) (*metapb.FileInfo, error) {
-	f.mu.Lock()
-	defer f.mu.Unlock()
-	return f.files[in.Path], nil
-}
-
-func (f *fake) Remove(_ context.Context, in *metapb.RemoveRequest) (*metapb.RemoveReply, error) {
-	err := f.called()
-	f.mu.Lock()
-	defer f.mu.Unlock()
-	if have := f.files[in.Path]; err == nil && (have == nil || in.Identity != 0 && have.Identity != in.Identity) {
-		return nil, status.Error(codes.NotFound, "no such file")
-	}
-	delete(f.files, in.Path)
-	return &metapb.RemoveReply{}, err
-}
-
 func (f *fake) Attach(grpc.BidiStreamingServer[metapb.FromServer, metapb.ToServer]) error {
 	return f.called()
 }
@@ -139,7 +122,7 @@ func always(err error) func(int) error { return func(int) error { return err } }
 
 func newClient(t *testing.T, addrs ...string) (*Client, context.Context) {
 	t.Helper()
-	c, err := New(addrs)
+	c, err := newChecked(addrs)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -247,26 +230,6 @@ func TestAnAttemptThatReachedNoLeaderLeavesNoDoubt(t *testing.T) {
 	c, ctx := newClient(t, l.Addr().String(), follower.address, leader.address)
 	if _, err := c.Create(ctx, &metapb.CreateRequest{Path: "/f"}); status.Code(err) != codes.AlreadyExists {
 		t.Errorf("%v, want AlreadyExists", err)
-	}
-}
-
-// Another client's volume has the name by now.
-func TestARemoveByALostAttemptTakesNoOtherVolumeAway(t *testing.T) {
-	f := serve(t, nil)
-	c, ctx := newClient(t, f.address)
-	f.files["/f"] = &metapb.FileInfo{Path: "/f", Identity: 7}
-	f.say = func(call int) error {
-		if call == 1 {
-			return lost()
-		}
-		f.files["/f"] = &metapb.FileInfo{Path: "/f", Identity: 8}
-		return nil
-	}
-	if _, err := c.Remove(ctx, &metapb.RemoveRequest{Path: "/f"}); status.Code(err) != codes.Unknown {
-		t.Errorf("%v, want Unknown", err)
-	}
-	if f.files["/f"].GetIdentity() != 8 {
-		t.Error("the new volume is gone")
 	}
 }
 
@@ -406,7 +369,7 @@ func TestTheServersThatTheLeaderNamesAreLearned(t *testing.T) {
 	leader, next := serve(t, always(nil)), serve(t, always(nil))
 	leader.tell(1, leader.address, leader.address, next.address)
 	learned := make(chan []string, 1)
-	c, err := New([]string{leader.address}, WithLearned(func(a []string) { learned <- a }))
+	c, err := newChecked([]string{leader.address}, WithLearned(func(a []string) { learned <- a }))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -433,7 +396,7 @@ func TestAShortLivedClientLearnsOfAddedAndRemovedServers(t *testing.T) {
 	for _, test := range []struct{ given, members []string }{{one, both}, {both, one}} {
 		leader.tell(1, leader.address, test.members...)
 		var learned []string
-		c, err := New(test.given, WithLearned(func(a []string) { learned = a }))
+		c, err := newChecked(test.given, WithLearned(func(a []string) { learned = a }))
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -453,7 +416,7 @@ func TestTheServersAreLearnedByAStreamToo(t *testing.T) {
 	leader.hang = make(chan struct{})
 	t.Cleanup(func() { close(leader.hang) })
 	learned := make(chan []string, 1)
-	c, err := New([]string{leader.address}, WithLearned(func(a []string) { learned <- a }))
+	c, err := newChecked([]string{leader.address}, WithLearned(func(a []string) { learned <- a }))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -506,7 +469,7 @@ func TestServersThatHaveAllMovedAreFound(t *testing.T) {
 	gone.Close()
 	next := serve(t, always(nil))
 	var asked atomic.Int32
-	c, err := New([]string{gone.Addr().String()}, WithResolver(func() ([]string, error) {
+	c, err := newChecked([]string{gone.Addr().String()}, WithResolver(func() ([]string, error) {
 		if asked.Add(1) == 1 {
 			return nil, errors.New("the list is being written")
 		}

@@ -12,7 +12,7 @@ func TestACallThatTooFewServersAreUpForSaysSo(t *testing.T) {
 	left, gone, unknown := serve(t, always(notLeading(""))), stopped(t), stopped(t)
 	left.tell(1, "", left.address, gone.address, unknown.address)
 	told := make(chan Silence, 2)
-	c, err := New([]string{left.address, gone.address}, WithSilence(func(s Silence) { told <- s }))
+	c, err := newChecked([]string{left.address, gone.address}, WithSilence(func(s Silence) { told <- s }))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -46,7 +46,7 @@ func TestStandbysDoNotCountTowardTheQuorum(t *testing.T) {
 	voter.members.NonvoterAddresses = []string{standby.address, goneStandby.address}
 	voter.mu.Unlock()
 	standby.tell(1, "")
-	c, err := New([]string{voter.address})
+	c, err := newChecked([]string{voter.address})
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -6,16 +6,9 @@ import (
 	"pstorage/meta/fsm/fsmpb"
 )
 
-// KnowsAccess reports whether all members know owners of hosts, issuers of tokens, unapproved
-// nodes, and restricted commands.
-func (v *View) KnowsAccess() bool { return v.level() >= accessLevel }
-
 func isRestricted(c *fsmpb.Command) bool {
 	return c.GetRemoveName().GetRestricted() || c.GetRename().GetRestricted()
 }
-
-// CheckRestricted returns ErrRestricted if a RemoveName or a Rename needs the role admin.
-func (v *View) CheckRestricted(c *fsmpb.Command) error { return v.checkRestricted(c) }
 
 func (tx *txn) checkRestricted(c *fsmpb.Command) error {
 	if r := c.GetRemoveName(); r != nil {

@@ -17,9 +17,6 @@ const (
 	MaxAttachments = maxHosts
 )
 
-// KnowsAttachments reports whether all members support attachments.
-func (v *View) KnowsAttachments() bool { return v.level() >= attachmentLevel }
-
 // IsHost reports whether a record is that of a host. IDs survive a rename, so they decide unless
 // one is missing, as with older clients.
 func IsHost(a *fsmpb.Attachment, name, id string) bool {

@@ -10,9 +10,6 @@ import (
 // verificationLevel: the state has the IDs of scheduled backups, and the results of verifications.
 const verificationLevel = 13
 
-// KnowsVerification reports whether all members can record the verification of backups.
-func (v *View) KnowsVerification() bool { return v.level() >= verificationLevel }
-
 // expectBackup notes a schedule's new backup, which replaces a damaged one. The backup before it is
 // still expected, because it may have vanished since the last verification.
 func expectBackup(s *fsmpb.ScheduledBackup, id string, position uint64) {

@@ -22,14 +22,6 @@ const (
 	maxReaders = 64
 )
 
-// KnowsCompaction reports whether all members know compactions.
-func (v *View) KnowsCompaction() bool { return v.level() >= compactionLevel }
-
-// ReadsCompacted reports whether a level below a file may lack dead blocks.
-func (v *View) ReadsCompacted(n *fsmpb.Node) bool {
-	return hasCompacted(v.chain(v.snapshot(n.ParentSnapshot)))
-}
-
 func hasCompacted(chain []*fsmpb.Snapshot) bool {
 	return slices.ContainsFunc(chain, (*fsmpb.Snapshot).GetCompacted)
 }

@@ -196,37 +196,6 @@ func messageLevel(m protoreflect.Message) (level uint64) {
 	return level
 }
 
-// KnowsHosts tells whether all members know identities of hosts.
-func (v *View) KnowsHosts() bool { return v.level() >= hostLevel }
-
-// KnowsGenerations tells whether all members know generations and places of chunk servers' folders.
-func (v *View) KnowsGenerations() bool { return v.level() >= generationLevel }
-
-// KnowsBeats tells whether all members know the count of chunk servers' heartbeats.
-func (v *View) KnowsBeats() bool { return v.level() >= beatsLevel }
-
-// KnowsInitiators tells whether all members know the list of initiators that have identified a
-// volume.
-func (v *View) KnowsInitiators() bool { return v.level() >= initiatorLevel }
-
-// KnowsTrust tells whether all members know certificates of machines.
-func (v *View) KnowsTrust() bool { return v.level() >= trustLevel }
-
-// KnowsMachines tells whether all members know on which machines they run.
-func (v *View) KnowsMachines() bool { return v.level() >= machineLevel }
-
-// KnowsFiles tells whether all members know files of mounts.
-func (v *View) KnowsFiles() bool { return v.level() >= fileLevel }
-
-// KnowsEvents tells whether all members know the log of events.
-func (v *View) KnowsEvents() bool { return v.level() >= eventLevel }
-
-// KnowsDataEpochs tells whether all members know the data epochs of files.
-func (v *View) KnowsDataEpochs() bool { return v.level() >= dataEpochLevel }
-
-// KnowsConnections tells whether all members know the connections of nodes.
-func (v *View) KnowsConnections() bool { return v.level() >= connectionLevel }
-
 // Level is the level of the cluster.
 func (v *View) Level() uint64 { return v.level() }
 

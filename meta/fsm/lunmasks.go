@@ -13,11 +13,6 @@ import (
 // maxMaskGroups is how many host groups one LUN can name.
 const maxMaskGroups = 64
 
-// MasksLuns reports whether a target has LUNs that not all of its initiators see.
-func MasksLuns(t *fsmpb.Target) bool {
-	return slices.ContainsFunc(t.Luns, func(l *fsmpb.Lun) bool { return l.Mask != nil || l.Offline })
-}
-
 // IsMasked reports whether a file is a state of a LUN that is limited to host groups, even one in
 // the trash.
 func IsMasked(v *View, file uint64) bool {

@@ -27,9 +27,6 @@ const (
 	MaxMirrorTree = 8 << 20
 )
 
-// KnowsMirrorTrees reports whether all members know trees.
-func (v *View) KnowsMirrorTrees() bool { return v.level() >= mirrorTreeLevel }
-
 func treeKey(m *mirrorpb.Mirror, point []byte) []byte { return slices.Concat([]byte("t"), m.Id, point) }
 
 // tree returns the tree of a complete or incoming point, or nil.

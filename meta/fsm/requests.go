@@ -44,9 +44,6 @@ type RequestLog struct {
 // RememberedBytes returns what a command's result counts for toward MaxRequestBytes.
 func RememberedBytes(result any) int { return requestOverhead + proto.Size(encodeResult(result)) }
 
-// KnowsRequests tells whether all members remember the results of calls.
-func (v *View) KnowsRequests() bool { return v.level() >= requestLevel }
-
 // RequestLog returns the summary of the remembered requests.
 func (v *View) RequestLog() RequestLog { return requestTable{v.txn}.log() }
 

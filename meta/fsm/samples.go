@@ -15,9 +15,6 @@ const (
 	MaxSampleBytes = 1 << 10
 )
 
-// KnowsSamples tells whether all members know the cluster's history.
-func (v *View) KnowsSamples() bool { return v.level() >= sampleLevel }
-
 // Samples calls f for each sample of the cluster's history, in the order of their slots. The bytes
 // are valid during the call only.
 func (v *View) Samples(f func(sample []byte)) {

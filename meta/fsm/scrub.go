@@ -22,9 +22,6 @@ const (
 	divergedDataPrefix = "diverged-data/"
 )
 
-// KnowsScrubs tells whether all members know scrubs.
-func (v *View) KnowsScrubs() bool { return v.level() >= scrubLevel }
-
 // ScrubState returns the running and the recent scrubs.
 func (v *View) ScrubState() *scrubpb.State {
 	s := &scrubpb.State{}

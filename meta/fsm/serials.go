@@ -3,8 +3,6 @@ package fsm
 import (
 	"fmt"
 	"slices"
-	"strings"
-	"unicode/utf8"
 
 	"github.com/google/uuid"
 
@@ -20,41 +18,12 @@ func (hosts hostTable) knowMarkedSerials() bool {
 	return hosts.tx.level() >= SANLevel && !slices.ContainsFunc(hosts.list(), predatesSAN)
 }
 
-// MarksSerials reports whether new volumes get marked serial numbers.
-func MarksSerials(v *View) bool { return hostTable{v.txn}.knowMarkedSerials() }
-
 // HasMarkedSerial reports whether an older targetd would present a volume under another WWID.
 func HasMarkedSerial(n *fsmpb.Node) bool {
 	if restored := n.GetCreation().GetSerial(); len(restored) == serialSize {
 		return wwid.IsMarked([serialSize]byte(restored))
 	}
 	return n.GetMarkedSerial()
-}
-
-// HasMarkedLun is HasMarkedSerial for any LUN of a target. It reads all of their volumes.
-func HasMarkedLun(v *View, t *fsmpb.Target) bool {
-	return slices.ContainsFunc(t.Luns, func(l *fsmpb.Lun) bool { return HasMarkedSerial(v.node(l.File)) })
-}
-
-// IsMarkedTarget is HasMarkedSerial for the volume of the automatic target with a name, if any.
-func IsMarkedTarget(v *View, name string) bool {
-	root := nodeKey(Root)
-	return slices.ContainsFunc(keysWith(v.names, root), func(key []byte) bool {
-		return automaticName(string(key[len(root):])) == name && HasMarkedSerial(v.node(number(v.names.Get(key))))
-	})
-}
-
-// automaticName returns the name of a volume's automatic target, as version 0.4 spells it.
-func automaticName(volume string) string {
-	name := []byte(TargetPrefix)
-	for _, r := range strings.ToLower(volume) {
-		if r < utf8.RuneSelf {
-			name = append(name, byte(iscsiRune(r)))
-		} else {
-			name = fmt.Appendf(name, "%x", r)
-		}
-	}
-	return string(name)
 }
 
 // checkRejoin fails if a LUN from the trash would take its target away from an older targetd.

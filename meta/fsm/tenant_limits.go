@@ -61,9 +61,6 @@ func ForbidTenant(format string, args ...any) error {
 	return &TenantError{metapb.TenantRefusal_FORBIDDEN, fmt.Sprintf(format, args...)}
 }
 
-// KnowsTenants reports whether all members know tenantLevel.
-func (v *View) KnowsTenants() bool { return v.level() >= tenantLevel }
-
 // IsTenant reports whether an API token is confined to the directory at a path.
 func (v *View) IsTenant(path string) bool {
 	return path != "" && slices.ContainsFunc(v.APITokens(), func(t *fsmpb.ApiToken) bool { return t.Directory == path })

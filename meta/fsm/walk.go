@@ -14,9 +14,6 @@ const fileBackupLevel = 13
 // restoredToken marks a node as a file, although no MakeInode has created it. Part of the format.
 const restoredToken = 1
 
-// KnowsFileBackups reports whether all members know backups of directories.
-func (v *View) KnowsFileBackups() bool { return v.level() >= fileBackupLevel }
-
 // IsFile reports whether a node is a regular file that was created through a mount or as part of a
 // ploop disk. Unlike a volume, such a file is often replaced under the same name, and depends on
 // the files beside it.

@@ -42,11 +42,10 @@ func (l *Leader) Committed(m *metapb.ToServer) {
 // server that was moved may now share a failure domain with other replicas of its chunks.
 func (l *Leader) Registered(ctx context.Context, r *metapb.Register) error {
 	var have *fsmpb.Server
-	now := &fsmpb.UpdateServer{Id: r.Id, Address: r.Address, Host: r.Host, Incarnation: r.Incarnation}
+	now := &fsmpb.UpdateServer{Id: r.Id, Address: r.Address, Host: r.Host, Incarnation: r.Incarnation,
+		Location: r.Location, Generation: sessions.GenerationOf(r)}
 	err := l.View(func(v *fsm.View) error {
-		if have = v.Server(r.Id); v.KnowsGenerations() {
-			now.Location, now.Generation = r.Location, sessions.GenerationOf(r)
-		}
+		have = v.Server(r.Id)
 		return nil
 	})
 	if err != nil || have == nil || !isNew(have, now) {

@@ -38,7 +38,7 @@ func (l *Leader) GetChunks(ctx context.Context, in *metapb.GetChunksRequest) (*m
 		}
 		out.Servers, out.Losses, out.Unheard = l.sessions.ForClient(l.servers(v)), f.Node.Losses, f.Node.Unheard
 		if in.Info {
-			out.Info = infoForReader(v, f, in)
+			out.Info = info(f)
 		}
 		defer func() { markRecreated(v, in.File, out.Chunks) }()
 		if len(in.Only) > 0 {

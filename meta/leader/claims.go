@@ -15,14 +15,13 @@ import (
 // BindNbdClient stores or finds the claim of an NBD client or an iSCSI initiator.
 func (l *Leader) BindNbdClient(ctx context.Context, in *metapb.NbdBinding) (*metapb.BindNbdClientReply, error) {
 	var have *fsmpb.NbdBinding
-	var level uint64
 	err := l.View(func(v *fsm.View) error {
-		have, level = fsm.ClaimsOf(v).Record(in.GetExport(), in.GetClient()), v.Level()
+		have = fsm.ClaimsOf(v).Record(in.GetExport(), in.GetClient())
 		return nil
 	})
 	// A refused QEMU retries for each request. A refusal from below ClaimLevel lacks its condition.
-	isRepeat := have.GetBlocked() && !in.GetInvalidate() && have.Volume != in.GetVolume() && (have.Export != "" || level < fsm.ClaimLevel)
-	if err != nil || level < fsm.BindingLevel || in.GetFind() || isRepeat {
+	isRepeat := have.GetBlocked() && !in.GetInvalidate() && have.Volume != in.GetVolume() && have.Export != ""
+	if err != nil || in.GetFind() || isRepeat {
 		return &metapb.BindNbdClientReply{Recorded: have.GetVolume(), Owner: have.GetOwner(), Unchanged: true}, Status(err)
 	}
 	b := &fsmpb.NbdBinding{Export: in.GetExport(), Client: in.GetClient(), Volume: in.GetVolume(), Owner: in.GetOwner(), Invalidate: in.GetInvalidate()}

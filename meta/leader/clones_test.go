@@ -70,27 +70,6 @@ func TestACloneIsMadeWithoutItsParentsHolder(t *testing.T) {
 	})
 }
 
-// A client of an earlier version would read zeros instead of the parent's blocks.
-func TestClientsThatKnowNoClonesAreRefusedThem(t *testing.T) {
-	play(t, 0, func(t *testing.T, c *metatest.Cluster, _ []*metatest.Server) {
-		ctx, a := context.Background(), newHolder(t, c, 'a', "/f")
-		taken(t, c, 1, "/f")
-		_, err := c.Leader().Clone(ctx, &metapb.CloneRequest{Path: "/f", Snapshot: "s1", NewPath: "/c"})
-		wantCode(t, err, codes.OK)
-		old := c.Client('b', 1)
-		_, err = c.Leader().Open(ctx, &metapb.OpenRequest{Client: old.ID, Path: "/c"})
-		wantCode(t, err, codes.FailedPrecondition)
-		b := newHolderOf(t, c, 'b', "/c")
-		taken(t, c, 2, "/c")
-		_, err = c.Leader().OpenSnapshot(ctx, &metapb.OpenSnapshotRequest{Path: "/c", Name: "s2"})
-		wantCode(t, err, codes.FailedPrecondition)
-		_, err = c.Leader().OpenSnapshot(ctx, &metapb.OpenSnapshotRequest{Path: "/f", Name: "s1"})
-		wantCode(t, err, codes.OK)
-		a.stop()
-		b.stop()
-	})
-}
-
 func TestACloneReadsFromItsSnapshot(t *testing.T) {
 	play(t, 0, func(t *testing.T, c *metatest.Cluster, _ []*metatest.Server) {
 		ctx, a := context.Background(), newHolder(t, c, 'a', "/f")

@@ -3,7 +3,6 @@ package leader
 import (
 	"context"
 	"errors"
-	"fmt"
 
 	"github.com/google/uuid"
 
@@ -13,10 +12,7 @@ import (
 	"pstorage/meta/snapshots/liveness"
 )
 
-var (
-	errUnmerged       = errors.New("the previous one has not been merged yet")
-	errDaemonsUnknown = errors.New("waiting for the front ends to find the new leader")
-)
+var errUnmerged = errors.New("the previous one has not been merged yet")
 
 // consolidator is the leader as package consolidate uses it.
 type consolidator struct{ *Leader }
@@ -52,29 +48,4 @@ func (l consolidator) FreezeLayer(ctx context.Context, f *fsm.File) (release fun
 		return nil, err
 	}
 	return release, nil
-}
-
-// CheckSnapshotReaders implements consolidate.Leader.
-func (l consolidator) CheckSnapshotReaders() error {
-	list := l.daemons.List()
-	if !list.Complete {
-		return errDaemonsUnknown
-	}
-	for _, d := range list.Daemons {
-		if frontEnd := d.Kind != "mdsd" && d.Kind != "csd"; frontEnd && d.SilentUnix == 0 && !d.ChecksDeletion {
-			return fmt.Errorf("%s on %s runs an older version; upgrade it", d.Kind, d.Host)
-		}
-	}
-	return nil
-}
-
-// infoForReader describes a file for GetChunks. An old client that looks for a file's new parent
-// may be reading a deleted snapshot. It is not shown a compacted parent, so its read fails instead
-// of returning wrong data (CopyDeleted).
-func infoForReader(v *fsm.View, f *fsm.File, in *metapb.GetChunksRequest) *metapb.FileInfo {
-	out := info(f)
-	if seeksParent := len(in.Only) == 0; seeksParent && !in.ChecksDeletion && v.ReadsCompacted(f.Node) {
-		out.Parent = nil
-	}
-	return out
 }

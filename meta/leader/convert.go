@@ -107,18 +107,11 @@ func scheduleIn(s *metapb.Schedule) *fsmpb.Schedule {
 	return &fsmpb.Schedule{Hourly: s.GetHourly(), Daily: s.GetDaily(), Weekly: s.GetWeekly()}
 }
 
-func incomingIn(l *Leader, i *metapb.Incoming) *fsmpb.Incoming {
+func incomingIn(i *metapb.Incoming) *fsmpb.Incoming {
 	if i == nil {
 		return nil
 	}
-	in := &fsmpb.Incoming{Snapshot: i.Snapshot, Base: i.Base, Size: i.Size, Upto: i.Upto}
-	_ = l.View(func(v *fsm.View) error { // an error recurs with the proposal
-		if v.Level() >= fsm.AliasLevel {
-			in.SnapshotUuid, in.BaseUuid = i.SnapshotUuid, i.BaseUuid
-		}
-		return nil
-	})
-	return in
+	return &fsmpb.Incoming{Snapshot: i.Snapshot, Base: i.Base, Size: i.Size, Upto: i.Upto, SnapshotUuid: i.SnapshotUuid, BaseUuid: i.BaseUuid}
 }
 
 func chunkOut(index uint32, c *fsm.Chunk) *metapb.Chunk {

@@ -2,7 +2,6 @@ package leader
 
 import (
 	"context"
-	"errors"
 	"fmt"
 
 	"pstorage/meta/fsm"
@@ -11,24 +10,12 @@ import (
 	"pstorage/meta/snapshots"
 )
 
-// deferredAt returns the time for a deletion that is to be deferred, or else 0. During an upgrade,
-// the deletion is tried without deferral, which is the same if there are no clones.
-func (l *Leader) deferredAt(wanted bool) (at int64) {
-	_ = l.View(func(v *fsm.View) error { // an error recurs with the proposal
-		if wanted && v.KnowsDeferral() {
-			at = max(unixNow(), 1)
-		}
-		return nil
-	})
-	return at
-}
-
-// explainDeferral explains why clones have prevented a deletion that was to be deferred.
-func explainDeferral(err error, wanted bool) error {
-	if wanted && errors.Is(err, fsm.ErrCloned) {
-		return fmt.Errorf("it has clones, and the deletion cannot be deferred yet: %w", fsm.ErrLevel)
+// deferredAt returns the time for a deletion that is to be deferred, or else 0.
+func deferredAt(wanted bool) int64 {
+	if !wanted {
+		return 0
 	}
-	return err
+	return max(unixNow(), 1)
 }
 
 // checkDeferral fails if data of a volume would stay, but the volume was not closed cleanly. Force

@@ -63,9 +63,7 @@ func inState(host *fsmpb.Attachment, state fsmpb.Attachment_State) *fsmpb.Attach
 func (l *Leader) detachHost(ctx context.Context, f *fsm.File, host *fsmpb.Attachment, force bool) (_ *fsm.File, err error) {
 	old, next := recordOf(f, host), inState(host, fsmpb.Attachment_DETACHING)
 	if force && requestid.IncomingTenant(ctx) == "" {
-		if err := l.View(func(v *fsm.View) error { next.AdminFence = v.Level() >= fsm.AdminFenceLevel; return nil }); err != nil {
-			return nil, err
-		}
+		next.AdminFence = true
 	}
 	if old.GetState() == fsmpb.Attachment_DETACHED {
 		next.State = old.State

@@ -26,15 +26,6 @@ var (
 	errFull = reason.New(codes.ResourceExhausted, "CLUSTER_FULL", "the cluster is out of space")
 	// errOld: a newer process of the same client has the lease.
 	errOld = reason.New(codes.FailedPrecondition, "OLD_PROCESS", "a newer process of this client holds the lease")
-	// errKnowsNoClones: the client is too old to read from a clone's parent, and would return zeros.
-	errKnowsNoClones = reason.New(codes.FailedPrecondition, "KNOWS_NO_CLONES",
-		"this client is too old to open clones; upgrade it to the version of the metadata servers")
-	// errKnowsNoMasks: the client may be a front end that would serve a snapshot to any initiator.
-	errKnowsNoMasks = reason.New(codes.FailedPrecondition, "KNOWS_NO_MASKS",
-		"this client is too old to open snapshots of a LUN with host groups; upgrade it to the version of the metadata servers")
-	// errKnowsNoLengths: the client is too old to keep the rules for a file's length.
-	errKnowsNoLengths = reason.New(codes.FailedPrecondition, "KNOWS_NO_LENGTHS",
-		"this client is too old to open files created through a mount; upgrade it to the version of the metadata servers")
 	// errInUse: another client has a live lease, and the caller does not want to wait.
 	errInUse = fmt.Errorf("it is still %w", fsm.ErrInUse)
 	// errCutOff: a target runs that would not be served any more.

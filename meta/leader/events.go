@@ -2,7 +2,6 @@ package leader
 
 import (
 	"context"
-	"errors"
 	"os"
 	"strings"
 
@@ -54,17 +53,11 @@ func (l *Leader) reportLosses(files []*fsmpb.FileChanges, outcomes []fsm.Outcome
 	}
 }
 
-// RecordTornBlocks implements recovery.Leader. During an upgrade, it records less, or can only
-// report an event.
+// RecordTornBlocks implements recovery.Leader.
 func (l *Leader) RecordTornBlocks(ctx context.Context, k fsm.ChunkKey) error {
-	for _, c := range []*scrubpb.LossChange{{Keeping: &scrubpb.Chunk{File: k.File, Index: k.Index}}, {Torn: []uint64{k.File}}} {
-		_, err := l.Propose(ctx, &fsmpb.Command{Command: &fsmpb.Command_ChangeLosses{ChangeLosses: c}})
-		if !errors.Is(err, fsm.ErrLevel) {
-			return err
-		}
-	}
-	l.reportOf(k.File, "data-lost", "may have corrupt blocks, which failed their checksums after a crash and were kept as interrupted writes")
-	return nil
+	c := &scrubpb.LossChange{Keeping: &scrubpb.Chunk{File: k.File, Index: k.Index}}
+	_, err := l.Propose(ctx, &fsmpb.Command{Command: &fsmpb.Command_ChangeLosses{ChangeLosses: c}})
+	return err
 }
 
 func (l *Leader) allDurable(file uint64) (durable bool) {

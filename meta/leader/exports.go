@@ -2,10 +2,7 @@ package leader
 
 import (
 	"context"
-	"crypto/sha256"
-	"fmt"
 	"net/netip"
-	"slices"
 	"strings"
 
 	"pstorage/meta/fsm"
@@ -23,12 +20,10 @@ func (l *Leader) SetExport(ctx context.Context, in *metapb.SetExportRequest) (*m
 	}
 	want := &fsmpb.Export{
 		Name: e.GetName(), Path: e.GetPath(), Snapshot: e.GetSnapshot(), ReadOnly: e.GetReadOnly(), Hosts: e.GetHosts(), Clients: e.GetClients(),
-		Created: unixNow(), Address: e.GetAddress(), ByTenant: l.byTenant(ctx),
+		Created: unixNow(), Address: e.GetAddress(), ByTenant: byTenant(ctx),
 	}
 	_ = l.View(func(v *fsm.View) error { // an error recurs with the proposal
-		if v.Level() >= fsm.AliasLevel {
-			want.SnapshotName = pinnedName(v, want)
-		}
+		want.SnapshotName = pinnedName(v, want)
 		return nil
 	})
 	made, err := propose[*fsmpb.Export](ctx, l, &fsmpb.Command{Command: &fsmpb.Command_SetExport{SetExport: &fsmpb.SetExport{Export: want}}})
@@ -69,7 +64,7 @@ func isClient(c string) bool {
 
 // DeleteExport deletes an NBD export.
 func (l *Leader) DeleteExport(ctx context.Context, in *metapb.DeleteExportRequest) (*metapb.DeleteExportReply, error) {
-	c := &fsmpb.DeleteExport{Name: in.Name, ByTenant: l.byTenant(ctx)}
+	c := &fsmpb.DeleteExport{Name: in.Name, ByTenant: byTenant(ctx)}
 	_, err := l.consensus.Propose(ctx, &fsmpb.Command{Command: &fsmpb.Command_DeleteExport{DeleteExport: c}})
 	if err != nil {
 		return nil, Status(err)
@@ -86,32 +81,10 @@ func (l *Leader) ListExports(_ context.Context, in *metapb.ListExportsRequest) (
 		}
 		if in.GetMaskedDisks() {
 			out.MaskedDisks = fsm.MaskedDisks(v)
-		} else if !in.GetKnowsMasks() {
-			out.Exports = withGuards(out.Exports, fsm.MaskedDisks(v))
 		}
 		return nil
 	})
 	return out, Status(err)
-}
-
-// withGuards adds an export that admits no client for each masked ploop disk that has none. An
-// older front end hides a disk only if it has an export. An older backup records the guard, so the
-// disk stays hidden after a restore.
-func withGuards(exports []*metapb.Export, disks []string) []*metapb.Export {
-	const nobody = "0.0.0.0" // an address that no client has
-	hidden := map[string]bool{}
-	for _, e := range exports {
-		hidden[e.Path] = hidden[e.Path] || e.Snapshot == ""
-	}
-	for _, disk := range disks {
-		if !hidden[disk] {
-			hidden[disk] = true
-			sum := sha256.Sum256([]byte(disk))
-			exports = append(exports, &metapb.Export{Name: fmt.Sprintf("lun-guard-%x", sum[:8]), Path: disk, ReadOnly: true, Clients: []string{nobody}})
-		}
-	}
-	slices.SortStableFunc(exports, func(a, b *metapb.Export) int { return strings.Compare(a.Name, b.Name) })
-	return exports
 }
 
 func exportOut(e *fsmpb.Export, snapshotName string) *metapb.Export {

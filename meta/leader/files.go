@@ -25,8 +25,6 @@ const (
 	// bumpWait is how long Open waits for chunk servers to learn that rebuilds have ended. Open would
 	// be correct without it, but the new holder's first requests could be refused.
 	bumpWait = 500 * time.Millisecond
-	// sector is the unit of block devices: no front end can show a part of one.
-	sector = 512
 )
 
 // Open grants a client the lease on a file (R1). No other client may have a live lease, except an
@@ -46,7 +44,7 @@ func (l *Leader) Open(ctx context.Context, in *metapb.OpenRequest) (*metapb.Open
 		if err := l.checkPrimary(f); err != nil && len(in.Incoming) == 0 {
 			return err
 		}
-		err := errors.Join(notCopying(f), readable(f, in.ReadsParent), hasLength(f, in.Lengths), l.admit(f, in))
+		err := errors.Join(notCopying(f), l.admit(f, in))
 		if err == nil && !in.ReadOnly { // a snapshot moves a small file to chunks, and its writer continues there
 			err = l.opens.checkWriter(f, in.Client, errHeld)
 		}
@@ -64,23 +62,6 @@ func (l *Leader) Open(ctx context.Context, in *metapb.OpenRequest) (*metapb.Open
 		return nil, Status(err)
 	}
 	return out, nil
-}
-
-// hasLength refuses a file whose length needs care (R15) to a client that does not take it. Such a
-// client would find garbage behind the end, or nothing of a small file.
-func hasLength(f *fsm.File, keepsLengths bool) error {
-	if n := f.Node; !keepsLengths && (n.Small != 0 || n.Capacity > n.Size || n.Posix != nil && n.Size%sector != 0) {
-		return fmt.Errorf("%s: %w", f.Path, errKnowsNoLengths)
-	}
-	return nil
-}
-
-// readable refuses a clone to a client that cannot read from parents.
-func readable(f *fsm.File, readsParent bool) error {
-	if f.Parent != nil && !readsParent {
-		return fmt.Errorf("%s: %w", f.Path, errKnowsNoClones)
-	}
-	return nil
 }
 
 // open grants the lease unless judge returns an error.
@@ -143,21 +124,13 @@ func toOpen(v *fsm.View, in *metapb.OpenRequest) (*fsm.File, error) {
 
 func (l *Leader) grant(ctx context.Context, in *metapb.OpenRequest, judge func(*fsm.File) error) (g *fsm.Granted, err error) {
 	var f *fsm.File
-	c := &fsmpb.Grant{Holder: &fsmpb.Holder{Id: in.Client.Id, Incarnation: in.Client.Incarnation, Host: in.Client.Host}, Incoming: in.Incoming}
+	holder := &fsmpb.Holder{Id: in.Client.Id, Incarnation: in.Client.Incarnation, Host: in.Client.Host, HostId: in.Client.HostId,
+		FollowsCopies: in.FollowsCopies, ChecksDeletion: in.ChecksDeletion, Lengths: in.SetsLength}
+	c := &fsmpb.Grant{Holder: holder, Incoming: in.Incoming, KeepsPromise: in.KeepsPromise, ReadOnly: in.ReadOnly, Resumes: in.Resumes}
 	if err := l.View(func(v *fsm.View) (err error) {
-		c.Holder.FollowsCopies = in.FollowsCopies && v.KnowsDeferral()
-		c.Holder.ChecksDeletion = in.ChecksDeletion && v.KnowsCompaction()
-		c.Holder.Lengths = in.SetsLength && v.KnowsFiles()
-		c.KeepsPromise = in.KeepsPromise && v.Level() >= fsm.PromiseLevel
-		if v.KnowsDataEpochs() {
-			c.ReadOnly, c.Resumes = in.ReadOnly, in.Resumes
-		}
-		if v.KnowsAttachments() {
-			c.Holder.HostId = in.Client.HostId
-		}
 		f, err = toOpen(v, in)
 		// A forwarding front end cannot record the initiators that it serves.
-		c.Initiators = err == nil && in.Initiators && v.KnowsInitiators() && !isShared(v, f)
+		c.Initiators = err == nil && in.Initiators && !isShared(v, f)
 		return err
 	}); err != nil {
 		return nil, err
@@ -238,9 +211,8 @@ func (l *Leader) Renew(ctx context.Context, in *metapb.RenewRequest) (*metapb.Re
 
 // holds finds out which of the files that a client names it really holds.
 func (l *Leader) holds(in *metapb.RenewRequest) (mine []uint64, out *metapb.RenewReply, err error) {
-	out = &metapb.RenewReply{LeaseMs: LeaseTime.Milliseconds(), CopyRate: l.Settings().RecoveryRate}
+	out = &metapb.RenewReply{LeaseMs: LeaseTime.Milliseconds(), CopyRate: l.Settings().RecoveryRate, RecordsPromises: true}
 	err = l.View(func(v *fsm.View) error {
-		out.RecordsPromises = v.Level() >= fsm.PromiseLevel
 		evicted := l.evictions.of(v, in.Client.Id)
 		for _, held := range in.Held {
 			f, err := v.File(held.File)
@@ -293,11 +265,8 @@ func (l *Leader) CloseFile(ctx context.Context, in *metapb.CloseFileRequest) (*m
 	if err := checkClient(in.Client); err != nil {
 		return nil, Status(err)
 	}
-	c := &fsmpb.CloseFile{File: in.File, Epoch: in.Epoch, Client: in.Client.Id, Clean: in.Clean}
-	err := l.View(func(v *fsm.View) error { c.Unchanged = in.Unchanged && v.KnowsDataEpochs(); return nil })
-	if err == nil {
-		_, err = l.consensus.Propose(ctx, &fsmpb.Command{Command: &fsmpb.Command_Close{Close: c}})
-	}
+	c := &fsmpb.CloseFile{File: in.File, Epoch: in.Epoch, Client: in.Client.Id, Clean: in.Clean, Unchanged: in.Unchanged}
+	_, err := l.consensus.Propose(ctx, &fsmpb.Command{Command: &fsmpb.Command_Close{Close: c}})
 	if err != nil {
 		return nil, Status(err)
 	}

@@ -33,11 +33,8 @@ func (l *Leader) noteChanges(ctx context.Context) {
 // its folder, so the time of the change is enough to compare.
 func (l *Leader) noteChanged(ctx context.Context) error {
 	var changed fsmpb.ServersChanged
-	var unknown []*sessions.Session // they attached before all metadata servers knew generations
+	var unknown []*sessions.Session // their generations are not on record
 	err := l.View(func(v *fsm.View) error {
-		if !v.KnowsGenerations() {
-			return nil
-		}
 		changed.Downtimes = l.sessions.Downtimes(v)
 		for server, g := range l.sessions.Generations() {
 			is := v.Server(server)
@@ -48,10 +45,7 @@ func (l *Leader) noteChanged(ctx context.Context) error {
 					unknown = append(unknown, s)
 				}
 			case g.Changed > is.Generation.Changed: // the server may have ended since
-				now := &fsmpb.ServerChanged{Id: server, Token: g.Token, Changed: g.Changed}
-				if v.KnowsBeats() {
-					now.Beats = g.Beats
-				}
+				now := &fsmpb.ServerChanged{Id: server, Token: g.Token, Changed: g.Changed, Beats: g.Beats}
 				changed.Servers = append(changed.Servers, now)
 			}
 		}

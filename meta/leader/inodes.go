@@ -183,7 +183,7 @@ func (l *Leader) RemoveName(ctx context.Context, in *metapb.RemoveNameRequest) (
 	if err != nil {
 		return nil, posixStatus(err)
 	}
-	c.Directory, c.KeepSnapshots = in.Directory, keepsSnapshots(l, in.KeepSnapshots)
+	c.Directory, c.KeepSnapshots = in.Directory, in.KeepSnapshots
 	_, err = l.proposeAsCaller(ctx, &fsmpb.Command{Command: &fsmpb.Command_RemoveName{RemoveName: c}})
 	end(err == nil)
 	return &metapb.RemoveNameReply{}, posixStatus(err)
@@ -270,7 +270,7 @@ func (l *Leader) Rename(ctx context.Context, in *metapb.RenameRequest) (*metapb.
 		if unexpected := f != nil && in.Replaces != nil && *in.Replaces != old.ID; unexpected { // the caller may have it open
 			return nil, status.Errorf(codes.Aborted, "%s was replaced concurrently", old.Path)
 		}
-		keeps := keepsSnapshots(l, in.KeepSnapshots)
+		keeps := in.KeepSnapshots
 		if err := l.View(func(v *fsm.View) error { return v.CheckReplaceable(old.ID) }); err != nil && !keeps {
 			return nil, posixStatus(err)
 		}

@@ -11,15 +11,6 @@ import (
 	"pstorage/meta/metapb"
 )
 
-// keepsSnapshots reports whether a request for that can be met. During an upgrade it cannot.
-func keepsSnapshots(l *Leader, wanted bool) (keeps bool) {
-	_ = l.View(func(v *fsm.View) error { // an error recurs with the proposal
-		keeps = wanted && v.Level() >= fsm.KeptSnapshotLevel
-		return nil
-	})
-	return keeps
-}
-
 // keptFileOut describes the deleted file of a snapshot that is found by its name, or returns nil.
 func keptFileOut(v *fsm.View, s *fsmpb.Snapshot) *metapb.KeptFile {
 	path, n := fsm.KeptSnapshotsOf(v).FileOf(s)

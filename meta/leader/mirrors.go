@@ -49,7 +49,7 @@ func (l *Leader) ListPeerKeys(ctx context.Context, _ *mirrorpb.ListPeersRequest)
 func (l *Leader) peers(ctx context.Context) (*mirrorpb.ListPeersReply, error) {
 	out := &mirrorpb.ListPeersReply{Now: unixNow()}
 	err := l.View(func(v *fsm.View) error {
-		out.Peers, out.KnowsTrees, out.RequiresEncryption = v.MirrorPeers(), v.KnowsMirrorTrees(), config.Parse(v.Config()).RequireEncryption
+		out.Peers, out.KnowsTrees, out.RequiresEncryption = v.MirrorPeers(), true, config.Parse(v.Config()).RequireEncryption
 		return nil
 	})
 	if err == nil && len(out.Peers) > 0 {
@@ -151,7 +151,7 @@ func (l *Leader) ChangeMirror(ctx context.Context, in *mirrorpb.Change) (*mirror
 				return fsm.ErrUnknownMirror
 			}
 			out, err = l.mirrorStatus(v, m, in.GetCheckpoint() != nil || in.GetReport() != nil)
-			if in.GetStamp() != nil && out.Writers != nil {
+			if in.GetStamp() != nil {
 				out.Writers = fsm.ClaimsOf(v).Writers(m)
 			}
 			return err
@@ -177,12 +177,8 @@ func (l *Leader) mirrorStatus(v *fsm.View, m *mirrorpb.Mirror, brief bool) (s *m
 		generation += f.DataGeneration
 		s.Volumes = append(s.Volumes, &mirrorpb.Status_Volume{Path: f.Path, File: f.ID, Idle: f.IdleFor(m)})
 	}
-	if v.KnowsScrubs() {
-		s.Generation = &generation
-	}
-	if v.Level() >= fsm.ClaimLevel {
-		s.Writers = &mirrorpb.Writers{}
-	}
+	s.Generation = &generation
+	s.Writers = &mirrorpb.Writers{}
 	if job := l.jobs.Status(mirrorpb.JobKind, hex.EncodeToString(m.Id)); job.Running {
 		s.Host, s.Done, s.Total = job.Host, job.Done, job.Total
 	}

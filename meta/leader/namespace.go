@@ -30,10 +30,7 @@ func (l *Leader) Create(ctx context.Context, in *metapb.CreateRequest) (*metapb.
 		creation.Serial = in.Serial
 	}
 	c := &fsmpb.CreateNode{Path: in.Path, Directory: in.Directory, Size: in.Size, Attributes: fsm.AttributesIn(in.Attributes), Created: unixNow(),
-		Incoming: incomingIn(l, in.Incoming), Creation: creation, Labels: in.Labels}
-	if in.File {
-		_ = l.View(func(v *fsm.View) error { c.File = v.KnowsFileBackups(); return nil }) // an error recurs with the proposal
-	}
+		Incoming: incomingIn(in.Incoming), Creation: creation, Labels: in.Labels, File: in.File}
 	f, err := propose[*fsm.File](ctx, l, &fsmpb.Command{Command: &fsmpb.Command_Create{Create: c}})
 	if err != nil {
 		return nil, Status(err)
@@ -56,7 +53,7 @@ func (l *Leader) SetIncoming(ctx context.Context, in *metapb.SetIncomingRequest)
 		return nil, Status(err)
 	}
 	f, err := propose[*fsm.File](ctx, l, &fsmpb.Command{Command: &fsmpb.Command_SetIncoming{SetIncoming: &fsmpb.SetIncoming{
-		File: in.File, Epoch: in.Epoch, Client: in.Client.Id, Incoming: incomingIn(l, in.Incoming)}}})
+		File: in.File, Epoch: in.Epoch, Client: in.Client.Id, Incoming: incomingIn(in.Incoming)}}})
 	if err != nil {
 		return nil, Status(err)
 	}
@@ -84,7 +81,7 @@ func (l *Leader) Remove(ctx context.Context, in *metapb.RemoveRequest) (*metapb.
 		return nil, Status(err)
 	}
 	c := &fsmpb.RemoveNode{Path: in.Path, Epoch: f.Node.Epoch, Force: in.Force,
-		Deferred: l.deferredAt(in.Defer || in.KeepSnapshots), KeepSnapshots: in.KeepSnapshots}
+		Deferred: deferredAt(in.Defer || in.KeepSnapshots), KeepSnapshots: in.KeepSnapshots}
 	if err := l.checkDeferral(f, c); err != nil {
 		return nil, snapshotStatus(err)
 	}
@@ -102,7 +99,7 @@ func (l *Leader) Remove(ctx context.Context, in *metapb.RemoveRequest) (*metapb.
 	_, err = l.consensus.Propose(ctx, &fsmpb.Command{Command: &fsmpb.Command_Remove{Remove: c}})
 	end(err == nil)
 	if err != nil {
-		return nil, Status(explainDeferral(err, in.Defer))
+		return nil, Status(err)
 	}
 	return &metapb.RemoveReply{}, nil
 }

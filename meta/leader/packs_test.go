@@ -10,7 +10,6 @@ import (
 
 	"google.golang.org/grpc/codes"
 
-	"pstorage/meta/chunks/sessions"
 	"pstorage/meta/fsm"
 	"pstorage/meta/fsm/fsmpb"
 	"pstorage/meta/metapb"
@@ -128,24 +127,6 @@ func TestUnpackingLeavesRoomForVolumesThatAreBeingUnpacked(t *testing.T) {
 	})
 }
 
-// The servers of metatest compare contents, but do not know packs.
-func TestServersWithoutPacksStallPacking(t *testing.T) {
-	play(t, 4, func(t *testing.T, c *metatest.Cluster, _ []*metatest.Server) {
-		c.Client('a', 1).Open("/f").Allocate(1)
-		change := &metapb.SetAttributesRequest{Path: "/f", Attributes: &metapb.Attributes{Encoding: "2+2"}}
-		if _, err := c.Leader().SetAttributes(t.Context(), change); err != nil {
-			t.Fatal(err)
-		}
-		time.Sleep(10 * time.Second)
-		all := wellbeing(t, c).Conditions
-		if !slices.ContainsFunc(all, func(c *metapb.Condition) bool {
-			return c.Code == "packing-stalled" && strings.Contains(c.What, "upgraded")
-		}) {
-			t.Error(all)
-		}
-	})
-}
-
 func TestTheConditionsOfPacksAreEventsOfVolumes(t *testing.T) {
 	severities := map[string]events.Severity{"shards-missing": events.Warning, "shards-unavailable": events.Error, "packing-stalled": events.Warning}
 	for code, severity := range severities {
@@ -164,36 +145,6 @@ func TestTheEventOfACorruptShardNamesItsVolume(t *testing.T) {
 		file, index := installPack(w.Cluster, v.File, 0, onePerHost).Name(0).Chunk()
 		w.servers[0].Report(&metapb.BadReplicas{File: file, Indices: []uint32{index}, Corrupt: true, What: "checksum mismatch"})
 		w.says("chunk-server-error: Chunk server 1025 reports a hard error on a shard of /g: checksum mismatch")
-	})
-}
-
-func TestMetadataFromBeforeTheUpgradeIsNotVerifiedUntilItCanKeepItsPacks(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		c := metatest.NewAt(t, fsm.PackLevel)
-		defer c.Close()
-		c.Lead()
-		servers := []*metatest.Server{c.Add("a"), c.Add("b"), c.Add("c")}
-		time.Sleep(time.Second)
-		c.Create("/f", 1, 1)
-		v := c.Client('a', 1).Open("/f")
-		v.Allocate(1)
-		p := installPack(c, v.File, 0, servers)
-		for number, s := range servers {
-			s.Stop()
-			s.Put(fsm.ShardKey(p.Name(number)), metatest.Replica{Version: packpb.ShardComplete, State: sessions.StateInSync})
-		}
-		c.Recovered.Store(true)
-		l := c.Lead()
-		for _, s := range servers {
-			s.Start()
-		}
-		c.Never(time.Minute, "verified at the old level", func() bool { return !l.Verifying() })
-		c.Do(&fsmpb.Command{Command: &fsmpb.Command_SetMember{SetMember: &fsmpb.SetMember{Id: "1", Address: "a:1", Level: fsm.Level}}})
-		c.Do(&fsmpb.Command{Command: &fsmpb.Command_RaiseLevel{RaiseLevel: &fsmpb.RaiseLevel{Level: fsm.Level}}})
-		c.Within(time.Minute, "verified", func() bool { return !l.Verifying() })
-		if got := lookup(t, c, "/f").Packing; got.GetStranded() != 1 {
-			t.Errorf("the packs are %v", got)
-		}
 	})
 }
 

@@ -101,15 +101,6 @@ func (l *Leader) Hold(ctx context.Context, in *metapb.HoldRequest) (*metapb.Hold
 	if len(in.Request) > maxRequestID {
 		return nil, Status(invalid("request %.8x...: %d bytes", in.Request, len(in.Request)))
 	}
-	err := l.View(func(v *fsm.View) error {
-		if !v.KnowsFiles() { // during an upgrade the snapshot has the length on record
-			in.Length = nil
-		}
-		return nil
-	})
-	if err != nil {
-		return nil, Status(err)
-	}
 	out, err := l.snapshots.Hold(ctx, in)
 	if err != nil {
 		return nil, Status(err)
@@ -204,9 +195,9 @@ func listAll(v *fsm.View, out *metapb.ListSnapshotsReply) error {
 
 // DeleteSnapshot hides a snapshot; package merge then merges its layer into the next one.
 func (l *Leader) DeleteSnapshot(ctx context.Context, in *metapb.DeleteSnapshotRequest) (*metapb.DeleteSnapshotReply, error) {
-	c := &fsmpb.DeleteSnapshot{Id: in.Id, Deferred: l.deferredAt(in.Defer)}
+	c := &fsmpb.DeleteSnapshot{Id: in.Id, Deferred: deferredAt(in.Defer)}
 	if _, err := l.consensus.Propose(ctx, &fsmpb.Command{Command: &fsmpb.Command_DeleteSnapshot{DeleteSnapshot: c}}); err != nil {
-		return nil, Status(explainDeferral(err, in.Defer))
+		return nil, Status(err)
 	}
 	l.reclaim()
 	return &metapb.DeleteSnapshotReply{}, nil
@@ -240,33 +231,19 @@ func (l *Leader) OpenSnapshot(ctx context.Context, in *metapb.OpenSnapshotReques
 			return err
 		}
 		described, f, err := describe(v, s)
-		if err == nil {
-			err = readable(f, in.ReadsParent)
-		}
 		if err == nil && in.Child == 0 { // a clone has its own record, and its own acknowledgment
 			err = loss.CheckRecorded(v, s.File)
 		}
 		if err != nil {
 			return err
 		}
-		masked := fsm.IsMasked(v, s.File)
-		if masked && mayExpose(in, s) {
-			return errKnowsNoMasks
-		}
-		out.Snapshot, out.File, out.Servers, out.Masked = described, info(f), l.servers(v), masked
+		out.Snapshot, out.File, out.Servers, out.Masked = described, info(f), l.servers(v), fsm.IsMasked(v, s.File)
 		if volume := v.LimitedTenantVolume(s.File); volume != nil {
 			out.Limits = &metapb.ReadLimits{Volume: volume.ID, Attributes: fsm.AttributesOut(volume.Effective())}
 		}
 		return nil
 	})
 	return out, Status(err)
-}
-
-// mayExpose reports whether a request may come from an older front end, which would serve the
-// snapshot of a masked LUN to any client. Front ends look up snapshots by name, and those of 0.4
-// hide the snapshots that backups and mirrors take of LUNs.
-func mayExpose(in *metapb.OpenSnapshotRequest, s *fsmpb.Snapshot) bool {
-	return !in.KnowsMasks && len(in.Id) == 0 && !metapb.IsBackupSnapshot(s) && !metapb.IsMirrorSnapshot(s)
 }
 
 func findSnapshot(v *fsm.View, in *metapb.OpenSnapshotRequest) (*fsmpb.Snapshot, error) {

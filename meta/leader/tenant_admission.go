@@ -289,10 +289,4 @@ func (l *Leader) keepIOLimits(ctx context.Context, c *fsmpb.CloneNode, source ui
 }
 
 // byTenant reports whether a command must record that a tenant has requested it.
-func (l *Leader) byTenant(ctx context.Context) bool {
-	marked := requestid.IncomingTenant(ctx) != ""
-	if marked {
-		_ = l.View(func(v *fsm.View) error { marked = v.KnowsTenants(); return nil }) // without a state, the command fails
-	}
-	return marked
-}
+func byTenant(ctx context.Context) bool { return requestid.IncomingTenant(ctx) != "" }

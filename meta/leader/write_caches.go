@@ -27,7 +27,7 @@ type writeCaches struct {
 type cacheReport struct {
 	received     time.Time
 	epoch        uint64
-	enforced     *uint32 // nil: the holder is too old
+	enforced     *uint32 // nil: the holder has not said
 	sent         uint32  // the value in the reply
 	isLUN        bool    // of a holder that makes no promises, and is assumed to serve only initiators
 	promise      uint64
@@ -48,7 +48,7 @@ func (c *writeCaches) note(held []*metapb.Held, reply *metapb.RenewReply) {
 		}
 		r := cacheReport{received: time.Now(), epoch: h.Epoch, enforced: h.WriteCache,
 			sent: renewed[0].Effective.GetWriteCache(), isLUN: renewed[0].Target != "", neverFlushed: h.NeverFlushed}
-		if h.Promise != nil && reply.RecordsPromises {
+		if h.Promise != nil {
 			r.isLUN, r.promise = false, *h.Promise
 		}
 		c.byFile[h.File] = r
@@ -74,17 +74,10 @@ func (c *writeCaches) state(f *fsm.File, held bool) metapb.FileInfo_CacheState {
 	switch r := c.byFile[f.ID]; {
 	case r.epoch != f.Node.Epoch:
 		return metapb.FileInfo_CACHE_PENDING
-	case r.ignores(mode):
-		return metapb.FileInfo_CACHE_IGNORED
-	case r.enforced != nil && (*r.enforced != mode || r.sent != mode):
+	case r.enforced == nil || *r.enforced != mode || r.sent != mode:
 		return metapb.FileInfo_CACHE_PENDING
 	}
 	return metapb.FileInfo_CACHE_APPLIED
-}
-
-// ignores reports whether the holder caches writes that must be durable in a mode.
-func (r cacheReport) ignores(mode uint32) bool {
-	return r.enforced == nil && metapb.WritesThrough(mode, r.isLUN)
 }
 
 // writesThrough reports whether the holder has flushed, and acknowledges only durable writes.
@@ -163,22 +156,15 @@ func (c *writeCaches) conditions(v *fsm.View, add func(health.Condition)) {
 	defer c.mu.Unlock()
 	maps.DeleteFunc(c.byFile, func(_ uint64, r cacheReport) bool { return time.Since(r.received) > LeaseTime })
 	for id, r := range c.byFile {
-		if !r.neverFlushed && !r.ignores(r.sent) {
+		if !r.neverFlushed {
 			continue
 		}
 		n := v.Node(id)
 		if n.GetHolder() == nil || n.Epoch != r.epoch {
 			continue
 		}
-		found := health.Condition{Code: catalog.WritesNotDurable, Kind: health.Volume, Object: strings.TrimPrefix(v.Path(id), "/"),
-			What: "{is|are} at risk of losing acknowledged writes in a power failure, because "}
-		if r.neverFlushed {
-			found.What += "write-cache is on and the initiators do not flush"
-			found.Advice = `run "pstorage set-attr VOLUME write-cache=off"`
-		} else {
-			found.What += "the front end on " + n.Holder.Host + " is too old to disable the write cache"
-			found.Advice = "upgrade and restart the front end"
-		}
-		add(found)
+		add(health.Condition{Code: catalog.WritesNotDurable, Kind: health.Volume, Object: strings.TrimPrefix(v.Path(id), "/"),
+			What:   "{is|are} at risk of losing acknowledged writes in a power failure, because write-cache is on and the initiators do not flush",
+			Advice: `run "pstorage set-attr VOLUME write-cache=off"`})
 	}
 }

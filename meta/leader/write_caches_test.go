@@ -34,7 +34,6 @@ func TestTheLeaderTracksWriteCaches(t *testing.T) {
 			{"disabled", off, &metapb.Held{WriteCache: off}, metapb.FileInfo_CACHE_APPLIED, false},
 			{"being enabled", on, &metapb.Held{WriteCache: off}, metapb.FileInfo_CACHE_APPLIED, false},
 			{"outdated confirmation", off, nil, metapb.FileInfo_CACHE_PENDING, false},
-			{"older holder", off, &metapb.Held{}, metapb.FileInfo_CACHE_IGNORED, true},
 		} {
 			_, err := l.SetAttributes(t.Context(), &metapb.SetAttributesRequest{Path: "/v", Attributes: &metapb.Attributes{WriteCache: *step.set}})
 			if h := step.renewal; err == nil && h != nil {

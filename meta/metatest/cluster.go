@@ -73,18 +73,12 @@ type Cluster struct {
 // New makes an empty cluster. Call Lead before anything else, and Close at the end.
 func New(t testing.TB) *Cluster {
 	t.Helper()
-	return NewAt(t, fsm.Level)
-}
-
-// NewAt is New for a cluster with a metadata level.
-func NewAt(t testing.TB, level uint64) *Cluster {
-	t.Helper()
 	m, err := fsm.New(filepath.Join(t.TempDir(), "fsm.db"))
 	if err != nil {
 		t.Fatal(err)
 	}
 	c := &Cluster{T: t, Machine: m, PageSize: 3, Log: slog.New(slog.DiscardHandler), servers: map[uint32]*Server{}, Key: make([]byte, 32)}
-	c.Do(&fsmpb.Command{Command: &fsmpb.Command_Init{Init: &fsmpb.Init{Cluster: "test", ClusterId: ClusterID, Level: level}}})
+	c.Do(&fsmpb.Command{Command: &fsmpb.Command_Init{Init: &fsmpb.Init{Cluster: "test", ClusterId: ClusterID, Level: fsm.Level}}})
 	return c
 }
 

@@ -77,7 +77,6 @@ func (s *process) run(p *pipe, work *sync.WaitGroup) {
 	generation := s.generation
 	s.mu.Unlock()
 	s.say(p, &metapb.FromServer{Message: &metapb.FromServer_Register{Register: &metapb.Register{
-		ComparesContent: !s.TrustsChecksums.Load(), TriesClearing: !s.TrustsChecksums.Load(),
 		Id: s.ID, ClusterId: ClusterID, Address: s.Host + ":1", Host: s.Host, Incarnation: s.number, Generation: generation}}})
 	for _, page := range s.inventory() {
 		s.say(p, &metapb.FromServer{Message: &metapb.FromServer_Inventory{Inventory: page}})

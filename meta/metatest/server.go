@@ -39,8 +39,6 @@ type Server struct {
 	Host string
 	c    *Cluster
 
-	// TrustsChecksums makes the server register as an old one, without rule R23.
-	TrustsChecksums atomic.Bool
 	// Torn says that each clearing has to keep a block without proof.
 	Torn atomic.Bool
 

@@ -248,7 +248,7 @@ func (e *Engine) plan(in *metapb.SnapshotRequest, p purpose) (c *fsmpb.TakeSnaps
 			c.Files = append(c.Files, &fsmpb.TakeSnapshot{File: f.ID, Epoch: f.Node.Epoch, Client: f.Node.Holder.GetId(), Snapshot: &fsmpb.Snapshot{
 				Id: in.Ids[i], Layer: f.Node.Layers[len(f.Node.Layers)-1], Name: in.Name, Description: in.Description, Protected: in.Protected,
 				Created: time.Now().Unix(), Origin: in.Origin, Scheduled: p.scheduled, Implicit: p.clone != nil || p.temporary, Clone: p.clone,
-				Labels: in.Labels, LabelsDigest: fsm.LabelsDigest(in.Labels), Contents: newContentsID(v, in), OriginUuid: originUUID(v, in)}})
+				Labels: in.Labels, LabelsDigest: fsm.LabelsDigest(in.Labels), Contents: newContentsID(in), OriginUuid: originUUID(in)}})
 		}
 		v.MarkGroup(c)
 		if taken, err = v.CheckSnapshots(c); err != nil {
@@ -268,16 +268,16 @@ func (e *Engine) plan(in *metapb.SnapshotRequest, p purpose) (c *fsmpb.TakeSnaps
 }
 
 // newContentsID returns a random ID if the snapshot's own may have stood for other data before.
-func newContentsID(v *fsm.View, in *metapb.SnapshotRequest) []byte {
-	if !in.ChosenIds || v.Level() < fsm.ContentsLevel {
+func newContentsID(in *metapb.SnapshotRequest) []byte {
+	if !in.ChosenIds {
 		return nil
 	}
 	return new(uuid.New())[:]
 }
 
-// originUUID returns the UUID of an imported snapshot's original, if the cluster can record it.
-func originUUID(v *fsm.View, in *metapb.SnapshotRequest) []byte {
-	if len(in.Origin) == 0 || len(in.OriginUuid) != fsm.SnapshotIDSize || v.Level() < fsm.AliasLevel {
+// originUUID returns the UUID of an imported snapshot's original, if the request has one.
+func originUUID(in *metapb.SnapshotRequest) []byte {
+	if len(in.Origin) == 0 || len(in.OriginUuid) != fsm.SnapshotIDSize {
 		return nil
 	}
 	return in.OriginUuid

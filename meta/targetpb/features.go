@@ -15,17 +15,3 @@ const (
 	// Current has all features of this version.
 	Current = NVMe
 )
-
-// Announcement is a message in which a target daemon states its features.
-type Announcement interface {
-	GetAnyVolume() bool
-	GetFeatures() uint32
-}
-
-// FeaturesOf returns the features that a daemon has announced.
-func FeaturesOf(a Announcement) Features {
-	if !a.GetAnyVolume() {
-		return 0
-	}
-	return max(AnyVolume, Features(a.GetFeatures()))
-}

@@ -22,7 +22,6 @@ import (
 	"pstorage/itest/harness/eventually"
 	"pstorage/meta/client"
 	"pstorage/meta/hapb"
-	"pstorage/meta/metapb"
 	"pstorage/meta/networks"
 	"pstorage/meta/targetpb"
 )
@@ -400,15 +399,4 @@ func TestEveryActionAgainstACluster(t *testing.T) {
 	if target, err := c.Target(ctx, "t"); len(target.Portals) != 2 || len(target.LUNs) != 1 || target.LUNs[0].Size != 2<<30 {
 		t.Errorf("target: %+v, %v", target, err)
 	}
-}
-
-// oldLevel reports the metadata level of a cluster whose upgrade is incomplete.
-type oldLevel struct{ metapb.MetaClient }
-
-func (m oldLevel) Members(ctx context.Context, in *metapb.MembersRequest, _ ...grpc.CallOption) (*metapb.MembersReply, error) {
-	reply, err := m.MetaClient.Members(ctx, in)
-	if err == nil {
-		reply.Level = 12
-	}
-	return reply, err
 }

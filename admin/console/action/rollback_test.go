@@ -17,9 +17,7 @@ import (
 	"pstorage/admin"
 	"pstorage/admin/admintest"
 	"pstorage/admin/views"
-	"pstorage/meta"
 	"pstorage/meta/client"
-	"pstorage/meta/fsm"
 	"pstorage/meta/targetpb"
 )
 
@@ -34,8 +32,8 @@ type lunSession struct {
 	dead bool // no request of the console arrives any more
 }
 
-func newLUNSession(t *testing.T, level uint64) *lunSession {
-	cluster := admintest.Start(t, 1, func(c *meta.Config) { c.Level = level })
+func newLUNSession(t *testing.T) *lunSession {
+	cluster := admintest.Start(t, 1)
 	s, root := &lunSession{session: &session{T: t, cluster: cluster, done: map[string]bool{}}}, t.TempDir()
 	s.dialogs = newDialogs(t, func(string) admin.Config {
 		return admin.Config{Root: root, Dial: func(options ...client.Option) (*admin.Conn, error) {
@@ -122,7 +120,7 @@ func (s *lunSession) lun() (views.LUN, uint64) {
 
 // The tests of meta and meta/services/targets show that a temporary state ends.
 func TestAConsoleThatDiesInARollbackLeavesNoLUNOfflineForGood(t *testing.T) {
-	s := newLUNSession(t, fsm.Level)
+	s := newLUNSession(t)
 	for i, fatal := range rollbackSteps {
 		_, before := s.lun()
 		s.rollBack(func(step string) bool { return step == fatal })
@@ -138,7 +136,7 @@ func TestAConsoleThatDiesInARollbackLeavesNoLUNOfflineForGood(t *testing.T) {
 }
 
 func TestARollbackKeepsAnAdministratorsLUNOffline(t *testing.T) {
-	s := newLUNSession(t, fsm.Level)
+	s := newLUNSession(t)
 	for _, when := range rollbackSteps {
 		state := s.rollBack(func(step string) bool {
 			if step == when {

@@ -203,10 +203,6 @@ func TestISCSIMistakesAreSaid(t *testing.T) {
 	if r := s.ISCSI("", "list"); r.Code != cmdutil.ExitUnreachable {
 		t.Errorf("no leader: exit %d", r.Code)
 	}
-	s.Targets.Err = status.Error(codes.Unimplemented, "unknown service")
-	if r := s.ISCSI("", "list"); r.Code != cmdutil.ExitFailure || !strings.Contains(r.Err, "version") {
-		t.Errorf("old servers: exit %d, %q", r.Code, r.Err)
-	}
 }
 
 func TestPasswordsAreNoArguments(t *testing.T) {

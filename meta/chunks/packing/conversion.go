@@ -82,7 +82,7 @@ func (j *conversion) orderAll(ctx context.Context, servers []uint32, order func(
 
 func (j *conversion) pack(ctx context.Context) error {
 	s := j.chunk
-	if s.guarded || !j.sessions.MayMerge() { // an order's layers start merges
+	if s.guarded {
 		return errors.New("the upgrade of the cluster is not complete")
 	}
 	p := &packpb.Pack{Compressed: s.compress, ShardBlocks: shardBlocks(s.live, s.scheme), Identity: &packpb.Identity{File: j.key.File,
@@ -230,13 +230,8 @@ func (j *conversion) replaceUsersOfLostPacks() bool {
 	return true
 }
 
-var errSalvageWaits = errors.New("some packed data is unreadable, and its shards are kept until all metadata servers are upgraded")
-
-// checkUnpack fails if unpacking has to wait. A salvage must be able to keep its pack (ShardKeep).
+// checkUnpack fails if unpacking has to wait.
 func (c *converter) checkUnpack(s *subject, fleet balance.Fleet) error {
-	if !s.mayKeep && c.salvages(s) {
-		return errSalvageWaits
-	}
 	rank := balance.Background
 	if c.salvages(s) || s.gain(unpack) > 0 {
 		rank = balance.Urgent
@@ -272,9 +267,6 @@ func (c *cluster) fleet() (fleet balance.Fleet, err error) {
 // obstacle says why the chunks of a volume cannot be packed now; empty if they can.
 func (c *cluster) obstacle(v *fsm.View, p fsm.Policy) string {
 	scheme, set := p.Scheme(), c.leader.Settings()
-	if !c.sessions.MayMerge() || slices.ContainsFunc(c.sessions.Up(), func(s *sessions.Session) bool { return !s.KnowsPacks() }) {
-		return "not all chunk servers are upgraded"
-	}
 	domain := leastDomain(wantOf(p, scheme, set))
 	if have := placement.Places(c.candidates(c.sessions.Fleet(v, set)), domain); have < scheme.Shards() {
 		return shortage(scheme, domain, have, "available")

@@ -2,7 +2,6 @@ package packing
 
 import (
 	"context"
-	"errors"
 	"maps"
 	"slices"
 
@@ -15,8 +14,6 @@ import (
 
 // foundBatch is the most packs of one entry.
 const foundBatch = 2048
-
-var errAdoptionWaits = errors.New("packs may have the only copy of lost blocks, and cannot be kept until all metadata servers are upgraded")
 
 // Adopt adds to recovered metadata the packs and the copies of shards that it lacks (PackFound,
 // ShardFound, ShardKeep). All chunk servers must be up, and their chunks in the table. It must
@@ -67,9 +64,6 @@ func (c *cluster) doubtUnused(ctx context.Context) error {
 			if p.Stranded() || c.hasShards(p) && c.isUnpacked(v, fsm.ChunkOfPack(p)) {
 				unused = append(unused, p)
 			}
-		}
-		if len(unused) > 0 && v.Level() < fsm.ParityLevel {
-			return errAdoptionWaits
 		}
 		return nil
 	})

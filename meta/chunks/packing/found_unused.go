@@ -95,9 +95,6 @@ func (c *cluster) keepIfOrphaned(ctx context.Context, pack uint64, id *packpb.Id
 		if orphaned = !known && !v.Packs().IsOrphaned(pack); id != nil && v.Node(id.File) != nil {
 			volume = strings.TrimPrefix(v.Path(v.VolumeOf(id.File)), "/")
 		}
-		if orphaned && v.Level() < fsm.ParityLevel {
-			return errAdoptionWaits
-		}
 		return nil
 	})
 	if err != nil || !orphaned {

@@ -18,7 +18,6 @@ package packing
 import (
 	"cmp"
 	"context"
-	"errors"
 	"fmt"
 	"log/slog"
 	"slices"
@@ -175,18 +174,13 @@ func (c *cluster) reserve(ctx context.Context, pack uint64) (uint64, error) {
 	return number, err
 }
 
-var errOldServer = errors.New("it does not support packs; upgrade it")
-
 // session returns the session of a server that can take orders.
 func (c *cluster) session(server uint32) (*sessions.Session, error) {
-	switch s := c.sessions.Get(server); {
-	case s == nil:
+	s := c.sessions.Get(server)
+	if s == nil {
 		return nil, fmt.Errorf("chunk server %d: %w", server, sessions.ErrGone)
-	case !s.KnowsPacks():
-		return nil, fmt.Errorf("chunk server %d: %w", server, errOldServer)
-	default:
-		return s, nil
 	}
+	return s, nil
 }
 
 // order waits for a server to carry out an order. An outcome may come with an error.

@@ -29,7 +29,6 @@ type subject struct {
 	blocks   uint32 // that lie within the volume
 	intact   bool   // it has a stranded pack, but no lost block
 	replaced bool   // its stranded packs have nothing left to give
-	mayKeep  bool   // the metadata level allows stranded packs
 }
 
 func (s *subject) replica() *packpb.Replica {
@@ -72,7 +71,6 @@ func (sv *survey) read(v *fsm.View, file uint64, from uint32, skip func(fsm.Chun
 		s := &subject{goal: want, key: fsm.ChunkKey{File: file, Index: index}, version: c.Version,
 			members: slices.Clone(c.Insync), states: map[uint32]*packpb.ReplicaState{}, settled: len(c.Syncing) == 0}
 		s.recorded, s.closed, s.blocks = v.Packs().Of(s.key), f.Idle(), uint32(f.BlocksIn(index))
-		s.mayKeep = v.Level() >= fsm.ParityLevel
 		if v.Divergence(s.key) != nil || s.stranded() != nil { // a block can be replaced only in replicas without a pack
 			s.scheme = packpb.Scheme{}
 		} else {

@@ -153,7 +153,6 @@ func TestTheCommandThatTheStatusNamesEndsTheWait(t *testing.T) {
 	}{
 		"unflushed writes": {func(*metatest.Server) {}, 20 * time.Second, "for at most 5 min"},
 		"bad block":        {func(s *metatest.Server) { s.Torn.Store(true) }, 15 * time.Minute, "without a time limit"},
-		"old servers":      {func(s *metatest.Server) { s.TrustsChecksums.Store(true) }, 6 * time.Minute, "without a time limit"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			play(t, func(t *testing.T, c *scene) {

@@ -65,9 +65,6 @@ func (p *planner) lost(k fsm.ChunkKey) {
 		p.salvage(k, &c, f, from)
 		return
 	}
-	if p.view.Level() < fsm.ParityLevel && len(p.view.Packs().Of(k)) > 0 { // its packs could not be kept
-		return
-	}
 	if targets := p.anywhere(k, &c, f); len(targets) > 0 {
 		p.begin(k, &c, f, targets, false)
 		a := p.active[k]

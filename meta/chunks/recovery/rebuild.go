@@ -134,7 +134,6 @@ func (e *Engine) prepare(ctx context.Context, batch []*attempt) (all []*sessions
 			if chunks := prepareChunks(attempts); attempts[0].recreate {
 				waits[server] = s.PrepareLost(chunks)
 			} else {
-				removeUnsafeBases(s, attempts)
 				waits[server] = s.Prepare(chunks, attempts[0].urgent)
 			}
 			all = append(all, waits[server])
@@ -156,19 +155,6 @@ func (e *Engine) prepare(ctx context.Context, batch []*attempt) (all []*sessions
 		failed.log(e.log, "cannot prepare rebuilds", server)
 	}
 	return all
-}
-
-// removeUnsafeBases makes a server that would resync by checksums start from empty replicas (R23).
-// Its queue keeps the removal ahead of the preparation.
-func removeUnsafeBases(s *sessions.Session, attempts []*attempt) {
-	if s.ComparesContent() {
-		return
-	}
-	keys := make([]fsm.ChunkKey, len(attempts))
-	for i, a := range attempts {
-		keys[i] = a.key
-	}
-	s.Remove(keys)
 }
 
 func prepareChunks(attempts []*attempt) (out []*metapb.PrepareChunk) {
@@ -420,17 +406,12 @@ func (e *Engine) pullOne(a *attempt, server uint32, rate uint64, streams int) er
 // it, since all replicas have been bumped by then (R7bump). If it began between the attempt's plan
 // and the bump, the target may have missed some of them (R11), so it has to pull that layer too.
 // Layers of deleted snapshots are left out: the target counts them as gone, as the source may do
-// already (R11gone). That makes the target merge them, so they are listed while it must not.
+// already (R11gone).
 func (e *Engine) layers(file uint64) (layers []uint32, err error) {
-	mayMerge := e.sessions.MayMerge()
 	err = e.leader.View(func(v *fsm.View) error {
 		f, err := v.File(file)
-		switch {
-		case err != nil:
-		case mayMerge:
+		if err == nil {
 			layers = v.Standing(file, f.Node)
-		default:
-			layers = slices.Clone(f.Node.Layers)
 		}
 		return err
 	})

@@ -96,27 +96,3 @@ func TestASnapshotEndsNoRebuild(t *testing.T) {
 		}
 	})
 }
-
-func TestAnOldServerNeitherReusesAStaleReplicaNorMerges(t *testing.T) {
-	play(t, func(t *testing.T, c *scene) {
-		c.snapshot(1)
-		c.Do(&fsmpb.Command{Command: &fsmpb.Command_DeleteSnapshot{DeleteSnapshot: &fsmpb.DeleteSnapshot{Id: slices.Repeat([]byte{1}, fsm.SnapshotIDSize)}}})
-		c.s[2].Stop()
-		c.drop(t, 2)
-		c.s[2].TrustsChecksums.Store(true)
-		removed := map[uint32]bool{}
-		pulled := c.pulls(func(m *metapb.Command) {
-			for _, at := range m.GetRemove().GetChunks() {
-				removed[at.Index] = true
-			}
-			for _, p := range m.GetPrepare().GetChunks() {
-				if !removed[p.Index] || len(p.Layers) != 2 {
-					t.Errorf("chunk %d is prepared with layers %v, removed before: %v; want both layers after a removal", p.Index, p.Layers, removed[p.Index])
-				}
-			}
-		})
-		if len(pulled) != chunks || slices.ContainsFunc(pulled, func(l []uint32) bool { return len(l) != 2 }) {
-			t.Errorf("pulled layers %v, want both layers of %d chunks", pulled, chunks)
-		}
-	})
-}

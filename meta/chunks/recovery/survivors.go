@@ -95,9 +95,6 @@ func (s survivors) verify(ctx context.Context, id checkID, server uint32) error 
 	if m == nil || m.Health(id.key) != sessions.Sound {
 		return fmt.Errorf("chunk server %d is down or has no healthy replica", server)
 	}
-	if !m.ComparesContent() {
-		return fmt.Errorf("chunk server %d is not upgraded yet", server)
-	}
 	examine := &scrubpb.Examine{Chunk: &scrubpb.Chunk{File: id.key.File, Index: id.key.Index}, Version: id.version, Mode: scrubpb.Examine_VERIFY}
 	r, err := m.Do(ctx, &metapb.Command{Command: &metapb.Command_Examine{Examine: examine}}, survivorStall)
 	if r.GetExamined().GetCorruptBlocks() > 0 {

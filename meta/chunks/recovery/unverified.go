@@ -176,16 +176,13 @@ func (e *Engine) resolveOne(v *fsm.View, k fsm.ChunkKey, wait absenceWait, d *de
 	case r.isTrial() && (!wait.over(v, k.File, r.absent, r.lost && !noted, up) || e.unproven.postpones(k, up)):
 	case r.isTrial() && e.leader.LeftOut().Has(rules.R6trial):
 		drops.add(k, &fsmpb.Change{Version: c.Version, Drop: r.absent})
-	case r.isTrial() && !up[r.source].TriesClearing():
-		e.unproven.add(k, len(up))
 	case len(c.Syncing) > 0: // the source may have lost writes since a target has pulled them (R7source)
 		drops.add(k, &fsmpb.Change{Version: c.Version, Drop: slices.Clone(c.Syncing)})
 	default:
 		a := newSource{resolution: r, key: k, version: c.Version, present: len(up), noted: noted}
 		a.staying = slices.DeleteFunc(e.followers(v, k.File, all, 1), func(server uint32) bool { return server == r.source })
 		a.lost = a.lost && !a.isTrial() // a trial loses nothing
-		a.outdated = v.Level() >= fsm.OutdatedLevel &&
-			slices.ContainsFunc(all, func(c condition) bool { return c.server == r.source && c.freshness() == outdated })
+		a.outdated = slices.ContainsFunc(all, func(c condition) bool { return c.server == r.source && c.freshness() == outdated })
 		for _, server := range append([]uint32{r.source}, r.helpers...) {
 			a.judged = append(a.judged, up[server])
 		}

@@ -49,7 +49,7 @@ func chunkOffset(v *fsm.View, c *scrubpb.Chunk) uint64 {
 
 func overdue(v *fsm.View, add func(health.Condition)) {
 	state := v.ScrubState()
-	upgrading := !v.KnowsScrubs() || state.Uncompared && state.FirstStarted == 0
+	upgrading := state.Uncompared && state.FirstStarted == 0
 	if upgrading || countChunks(v) == 0 || since(v, cmp.Or(state.Completed, state.FirstStarted)) <= period {
 		return
 	}

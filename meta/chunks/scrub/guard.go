@@ -28,8 +28,8 @@ const (
 )
 
 // Guard keeps recovery from destroying a version of a diverged block before it is saved (R22keep).
-// After an upgrade, it compares the chunks that recovery needs ahead of their turn. A rolling
-// restart would otherwise copy one stale replica over all the others.
+// After an upgrade, it compares the chunks that recovery needs ahead of their turn. Resyncs
+// would otherwise copy one stale replica over all the others.
 type Guard struct {
 	comparer *compare.Comparer
 	log      *slog.Logger

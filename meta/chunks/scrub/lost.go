@@ -143,7 +143,7 @@ func (e *Engine) makeSole(ctx context.Context, m *repairJob) {
 
 // keepPacks strands the packs of a chunk that may be about to lose a file or a part of its block
 // table (ShardKeep). The lost blocks then also hide blocks that were not written since packing, and
-// the next packing would delete those. It fails until all metadata servers are upgraded.
+// the next packing would delete those.
 func (e *Engine) keepPacks(ctx context.Context, m *repairJob) error {
 	if m.left < tableSectorBlocks || e.leader.LeftOut().Has(rules.ShardKeep) {
 		return nil

@@ -117,18 +117,11 @@ func (r *Runs) follow(ctx context.Context, state *scrubpb.State) {
 	}
 }
 
-// schedule starts the automatic runs. The upgrade's run waits for the last old chunk server, and
-// starts over if one returns, because such a server can still make replicas diverge.
+// schedule starts the automatic runs.
 func (r *Runs) schedule(v *fsm.View, state *scrubpb.State) error {
-	if !v.KnowsScrubs() {
-		return fsm.ErrLevel
-	}
 	set := config.Parse(v.Config())
 	upgrade, periodic := state.Newest(scrubpb.Run_UPGRADE, ""), state.Newest(scrubpb.Run_PERIODIC, "")
 	switch {
-	case slices.ContainsFunc(r.sessions.Up(), func(s *sessions.Session) bool { return !s.ComparesContent() }):
-		state.Uncompared = true
-		cancel(upgrade)
 	case state.Uncompared && !upgrade.Running():
 		if !r.awaitsServer(v, set) {
 			start(v, state, &scrubpb.Run{Kind: scrubpb.Run_UPGRADE})

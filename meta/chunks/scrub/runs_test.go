@@ -75,16 +75,6 @@ func TestAScrubCountsTheChunksThatLackAReplica(t *testing.T) {
 	})
 }
 
-func TestAScrubOfDegradedChunksFinishesDuringAnUpgrade(t *testing.T) {
-	playAt(t, fsm.DegradedScrubLevel-1, func(t *testing.T, c *scene) {
-		c.s[2].Stop()
-		sure(c.v.Drop(c.s[2].ID))
-		if run := c.finished(c.request("/f"), time.Minute); run.Checked != 1 || run.Degraded != 0 {
-			t.Errorf("the run is %v", run)
-		}
-	})
-}
-
 func TestTheNextLeaderContinuesAScrub(t *testing.T) {
 	play(t, func(t *testing.T, c *scene) {
 		sure(c.Leader().Resize(t.Context(), &metapb.ResizeRequest{Path: "/f", Size: 4 << 30}))
@@ -146,25 +136,33 @@ func TestScrubbingIsOverdueUntilAPeriodicRunCompletes(t *testing.T) {
 	})
 }
 
-func (c *scene) restart(i int, old bool) {
-	c.s[i].Stop()
-	c.s[i].TrustsChecksums.Store(old)
-	c.s[i].Start()
+// awaitUpgradeScrub makes the data that of an old release. Its scrub waits for the returned server.
+func (c *scene) awaitUpgradeScrub() (down *metatest.Server) {
+	down = c.Add("d")
+	time.Sleep(time.Second)
+	c.Create("/other", 4, 2)
+	other := c.Client('o', 1).Open("/other")
+	other.Reconcile()
+	other.Allocate(1)
+	down.Stop()
+	time.Sleep(time.Second)
+	c.setState(&scrubpb.State{Uncompared: true})
 	time.Sleep(3 * time.Second)
+	return down
 }
 
-func TestAllReplicasAreComparedOnceAfterTheLastServerIsUpgraded(t *testing.T) {
+func TestAllReplicasAreComparedOnceAfterAnUpgrade(t *testing.T) {
 	play(t, func(t *testing.T, c *scene) {
 		c.Config("mds.wd.verify_chunks", "0")
-		c.restart(2, true)
+		down := c.awaitUpgradeScrub()
 		if state := c.state(); !state.Uncompared || len(state.Runs) > 0 {
-			t.Fatalf("beside an old server: %v", state)
+			t.Fatalf("while a server is down: %v", state)
 		}
-		c.restart(2, false)
-		c.finished(1, time.Second)
+		down.Start()
+		c.finished(1, 10*time.Second)
 		c.Lead()
 		time.Sleep(time.Minute)
-		if state := c.state(); state.Uncompared || state.Generation != 1 || comparisons(c.s[2]) != 1 {
+		if state := c.state(); state.Uncompared || state.Generation != 1 || comparisons(c.s[2]) != 2 {
 			t.Errorf("%d comparisons, state %v", comparisons(c.s[2]), state)
 		}
 	})
@@ -183,9 +181,9 @@ func TestASingleReplicaOnADeadServerDoesNotHoldUpTheUpgradeScrub(t *testing.T) {
 	})
 }
 
-func TestFlatteningDuringAnUpgradeFollowsAComparisonOfTheParent(t *testing.T) {
+func TestFlatteningAfterAnUpgradeFollowsAComparisonOfTheParent(t *testing.T) {
 	play(t, func(t *testing.T, c *scene) {
-		c.restart(2, true)
+		c.awaitUpgradeScrub()
 		id := slices.Repeat([]byte{1}, fsm.SnapshotIDSize)
 		take := &fsmpb.TakeSnapshot{File: c.v.File, Epoch: c.v.Epoch, Client: c.v.ID.Id, Snapshot: &fsmpb.Snapshot{Id: id, Layer: 1}}
 		c.Do(&fsmpb.Command{Command: &fsmpb.Command_TakeSnapshots{TakeSnapshots: &fsmpb.TakeSnapshots{Files: []*fsmpb.TakeSnapshot{take}}}})
@@ -201,18 +199,20 @@ func TestFlatteningDuringAnUpgradeFollowsAComparisonOfTheParent(t *testing.T) {
 	})
 }
 
-func TestAResyncDuringAnUpgradeFollowsAComparisonOfTheOldServers(t *testing.T) {
+func TestAResyncAfterAnUpgradeFollowsAComparison(t *testing.T) {
 	for _, failure := range []error{nil, errors.New("the comparison fails")} {
 		play(t, func(t *testing.T, c *scene) {
-			c.restart(1, true)
-			c.restart(2, true)
+			c.awaitUpgradeScrub()
 			var read atomic.Int32
-			c.s[0].Hook(func(cmd *metapb.Command) error {
-				if cmd.GetExamine().GetPeer() != 0 {
-					read.Add(1)
-					return failure
+			c.s[1].Hook(func(cmd *metapb.Command) error {
+				if cmd.GetExamine().GetChunk().GetFile() != c.v.File {
+					return nil
 				}
-				if cmd.GetPrepare() != nil && read.Load() < 2 {
+				read.Add(1)
+				return failure
+			})
+			c.s[0].Hook(func(cmd *metapb.Command) error {
+				if cmd.GetPrepare() != nil && read.Load() == 0 {
 					t.Error("the resync began before the comparison")
 				}
 				return nil

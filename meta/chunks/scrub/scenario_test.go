@@ -10,7 +10,6 @@ import (
 
 	"pstorage/itest/harness/effort"
 	"pstorage/meta/chunks/sessions"
-	"pstorage/meta/fsm"
 	"pstorage/meta/metapb"
 	"pstorage/meta/metatest"
 )
@@ -23,12 +22,9 @@ type scene struct {
 }
 
 // play runs a test in virtual time.
-func play(t *testing.T, test func(t *testing.T, c *scene)) { playAt(t, fsm.Level, test) }
-
-// playAt is play in a cluster at a metadata level.
-func playAt(t *testing.T, level uint64, test func(t *testing.T, c *scene)) {
+func play(t *testing.T, test func(t *testing.T, c *scene)) {
 	synctest.Test(t, func(t *testing.T) {
-		c := &scene{Cluster: metatest.NewAt(t, level)}
+		c := &scene{Cluster: metatest.New(t)}
 		defer c.Close()
 		c.Lead()
 		for _, host := range []string{"a", "b", "c"} {

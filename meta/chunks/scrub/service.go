@@ -113,7 +113,6 @@ func (s Service) ListScrubs(ctx context.Context, in *scrubpb.Selection) (state *
 		if state = v.ScrubState(); path != "" {
 			state.Runs = slices.DeleteFunc(state.Runs, func(r *scrubpb.Run) bool { return r.Path != "" && r.Path != path })
 		}
-		state.Uncompared = state.Uncompared || !v.KnowsScrubs()
 		return err
 	})
 	return state, err

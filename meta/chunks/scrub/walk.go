@@ -50,8 +50,6 @@ type walk struct {
 	options compare.Options
 	corrupt uint64    // chunks that the last batch postponed for a corrupt replica
 	due     time.Time // of a periodic run's next batch
-
-	countsDegraded bool // all metadata servers know that count
 }
 
 func newWalk(r *Runs, run *scrubpb.Run) *walk {
@@ -107,7 +105,6 @@ func (w *walk) plan() (batch []*scrubpb.Chunk, interval time.Duration, err error
 			interval = chunkInterval(max(w.run.Total, countChunks(v)), set)
 			size = min(size, int(time.Minute/interval))
 		}
-		w.countsDegraded = v.Level() >= fsm.DegradedScrubLevel
 		w.options.Rate, batch = readRate(v.Config(), fullest), nextChunks(v, w.run, max(size, 1))
 		return nil
 	})
@@ -147,7 +144,7 @@ func (w *walk) check(ctx context.Context, batch []*scrubpb.Chunk) {
 		if w.run.CorruptBlocks += found[i].Corrupt; err == nil {
 			w.run.Checked++
 			w.run.LostBlocks += found[i].Lost
-			if found[i].Degraded && w.countsDegraded {
+			if found[i].Degraded {
 				w.run.Degraded++
 			}
 			continue

@@ -54,7 +54,7 @@ func (r *Registry) Serve(stream Stream, host Host) error {
 	}
 	defer r.leave(s)
 	defer s.End(ErrGone)
-	go s.write(stream, committedFor(stream, host), protectionFor(s, host), host)
+	go s.write(stream, committedFor(stream, host), protectionFor(host), host)
 	if err := r.admit(stream, s, host); err != nil {
 		return err
 	}

@@ -39,9 +39,6 @@ func (s *Session) Crash(k fsm.ChunkKey) Crash {
 // MayBeCleared reports whether the replica is unverified, and can still become a source.
 func (c Crash) MayBeCleared() bool { return c.Cause != Sound && !c.Unusable }
 
-// TriesClearing reports whether the server can verify a replica without making it the source.
-func (s *Session) TriesClearing() bool { return s.folder.register.TriesClearing }
-
 // Age returns how long ago the server attached.
 func (s *Session) Age() time.Duration { return time.Since(s.created) }
 

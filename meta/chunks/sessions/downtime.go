@@ -50,9 +50,6 @@ func (r *Registry) DownSince(server uint32) time.Time {
 
 // Downtimes returns the records that need to be renewed.
 func (r *Registry) Downtimes(v *fsm.View) (changed []*fsmpb.Downtime) {
-	if v.Level() < fsm.DowntimeLevel {
-		return nil
-	}
 	for _, s := range v.Servers() {
 		if s.Dropped || s.Incarnation == 0 || r.MayComeBack(s.Id) {
 			continue

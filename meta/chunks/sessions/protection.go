@@ -12,10 +12,10 @@ type protector interface {
 }
 
 // protectionFor returns a function that tells a chunk server how connections are protected, if that
-// has changed since it was told last. Older versions do not know the field.
-func protectionFor(s *Session, host Host) func(*metapb.ToServer) (changed bool) {
+// has changed since it was told last.
+func protectionFor(host Host) func(*metapb.ToServer) (changed bool) {
 	known, ok := host.(protector)
-	if !ok || !s.folder.register.Protects {
+	if !ok {
 		return func(*metapb.ToServer) bool { return false }
 	}
 	told := uint64(0)

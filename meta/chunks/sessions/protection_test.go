@@ -17,22 +17,17 @@ type protected struct {
 func (p *protected) Protection() *metapb.Protection { return p.now }
 
 func TestAChunkServerHearsHowConnectionsAreProtectedOnceAfterEachChange(t *testing.T) {
-	r := NewRegistry(nil, slog.New(slog.DiscardHandler), func() {})
 	host := &protected{now: &metapb.Protection{Mark: 5}}
 	told := func(tell func(*metapb.ToServer) bool) uint64 {
 		m := &metapb.ToServer{}
 		tell(m)
 		return m.GetProtection().GetMark()
 	}
-	tell := protectionFor(newSession(r, &metapb.Register{Id: 1, Protects: true}), host)
-	old := protectionFor(newSession(r, &metapb.Register{Id: 2}), host)
+	tell := protectionFor(host)
 	var got []uint64
 	for _, mark := range []uint64{5, 5, 6, 6} {
 		host.now = &metapb.Protection{Mark: mark}
 		got = append(got, told(tell))
-		if n := told(old); n != 0 {
-			t.Errorf("a server that does not know the message gets %d", n)
-		}
 	}
 	if want := []uint64{5, 0, 6, 0}; !slices.Equal(got, want) {
 		t.Errorf("a server hears %v, want %v", got, want)

@@ -20,9 +20,6 @@ type shardState struct {
 	unrecorded Unrecorded // never changed after admission
 }
 
-// KnowsPacks reports whether the server can hold shards, and replicas with packs.
-func (s *Session) KnowsPacks() bool { return s.folder.register.Packs }
-
 // BadShards returns at most limit shards that the server has lost, or has reported as damaged.
 func (s *Session) BadShards(limit int) []fsm.ChunkKey {
 	s.mu.Lock()

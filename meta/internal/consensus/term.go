@@ -20,9 +20,6 @@ const (
 	applyTimeout = 5 * time.Second
 	// proofInterval is how often a proof that has to wait checks that this server still leads.
 	proofInterval = 50 * time.Millisecond
-	// contactsLevel: all members prove that they lead as Verify does. Earlier versions also count
-	// answers to heartbeats that were sent before the proof began.
-	contactsLevel = 12
 )
 
 // Term is a node's leadership during one Raft term.
@@ -112,9 +109,7 @@ func (t *Term) deposed() error {
 
 // LastProof returns a time after which no earlier leader has begun a Verify that succeeded.
 func (t *Term) LastProof() time.Time {
-	known := false
-	err := t.node.Machine.View(func(v *fsm.View) error { known = v.Level() >= contactsLevel; return nil })
-	if err != nil || !known || t.node.Transport.floor == nil {
+	if t.node.Transport.floor == nil {
 		return time.Now()
 	}
 	return t.node.Transport.contacts.lastProof(t.number)

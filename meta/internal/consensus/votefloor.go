@@ -12,7 +12,6 @@ import (
 	"github.com/hashicorp/raft"
 
 	"pstorage/internal/retry"
-	"pstorage/meta/fsm"
 	"pstorage/meta/raft/position"
 )
 
@@ -166,30 +165,14 @@ func (f *VoteFloor) HasCalled(who string) {
 	f.spoke[who] = time.Now()
 }
 
-// claimLevel is the level of the first version whose metadata servers report what they have seen
-// committed.
-const claimLevel = 8
-
-// hasSpoken reports whether a member has reported after a moment what it has seen committed, or has
-// a version that does not report it.
+// hasSpoken reports whether a member has reported after a moment what it has seen committed.
 func (f *VoteFloor) hasSpoken(id raft.ServerID, since time.Time) bool {
 	if f == nil {
 		return true
 	}
 	f.mu.Lock()
-	spoke, h := f.spoke[MemberName(string(id))], f.history
-	f.mu.Unlock()
-	if spoke.After(since) {
-		return true
-	}
-	silent := false
-	err := h.machine.View(func(v *fsm.View) error {
-		for _, m := range v.MetadataServers() {
-			silent = silent || m.Id == string(id) && m.Level < claimLevel
-		}
-		return nil
-	})
-	return err == nil && silent
+	defer f.mu.Unlock()
+	return f.spoke[MemberName(string(id))].After(since)
 }
 
 // MayLead returns nil if this server may stand for election, and lead; otherwise an error that

@@ -85,7 +85,7 @@ func (c *census) table(ctx context.Context, l *level, r *scrubpb.Range) (present
 	m := &scrubpb.Examine{Chunk: &scrubpb.Chunk{File: l.key.File, Index: l.key.Index}, Version: l.version, Mode: scrubpb.Examine_LAYERS, Table: r}
 	for _, server := range l.insync {
 		var table *scrubpb.Table
-		if s := c.sessions.Get(server); s != nil && s.ComparesContent() && s.Health(l.key) == sessions.Sound {
+		if s := c.sessions.Get(server); s != nil && s.Health(l.key) == sessions.Sound {
 			result, _ := s.Do(ctx, &metapb.Command{Command: &metapb.Command_Examine{Examine: m}}, tableTimeout) // a failure has no table
 			table = result.GetExamined().GetTable()
 		}

@@ -43,7 +43,7 @@ func (t *Tracker) endFirstRewritten(ctx context.Context, file uint64) bool {
 	}
 	for _, server := range l.insync {
 		s := t.sessions.Get(server)
-		if s == nil || !s.ComparesContent() || s.Health(l.key) != sessions.Sound {
+		if s == nil || s.Health(l.key) != sessions.Sound {
 			return false
 		}
 		result, _ := s.Do(ctx, &metapb.Command{Command: &metapb.Command_Examine{Examine: m}}, tableTimeout)

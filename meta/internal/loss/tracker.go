@@ -22,7 +22,6 @@ package loss
 
 import (
 	"context"
-	"errors"
 	"slices"
 	"sync"
 	"time"
@@ -68,12 +67,8 @@ func New(l Leader, s *sessions.Registry) *Tracker {
 }
 
 // Suspect has a chunk searched for lost blocks, now and for as long as it keeps one of its packs.
-// It does nothing until all metadata servers are upgraded.
 func Suspect(ctx context.Context, l Leader, k fsm.ChunkKey) error {
 	_, err := l.Propose(ctx, command(&scrubpb.LossChange{Suspect: []*scrubpb.Chunk{{File: k.File, Index: k.Index}}}))
-	if errors.Is(err, fsm.ErrLevel) {
-		return nil
-	}
 	return err
 }
 

@@ -227,9 +227,6 @@ func (l *Log) Write(ctx context.Context) {
 	}
 	var r *record
 	err := l.state.View(func(v *fsm.View) error {
-		if !v.KnowsEvents() {
-			return fsm.ErrLevel
-		}
 		r = newRecord(v, time.Now(), servers)
 		l.followed = noteFollowers(l.followed, holding)
 		r.followed = l.followed

@@ -104,17 +104,8 @@ func (r *Recorder) present() *metapb.Sample {
 	return r.minute
 }
 
-// write commits a minute, unless the cluster still has metadata servers of an earlier version.
+// write commits a minute.
 func (r *Recorder) write(ctx context.Context, s *metapb.Sample) error {
-	err := r.cluster.View(func(v *fsm.View) error {
-		if !v.KnowsSamples() {
-			return fsm.ErrLevel
-		}
-		return nil
-	})
-	if err != nil {
-		return err
-	}
 	data, err := proto.Marshal(s)
 	if err != nil {
 		return err

@@ -214,15 +214,6 @@ func TestANewLeaderKeepsTheWarning(t *testing.T) {
 	})
 }
 
-func TestNothingIsWrittenDuringAnUpgrade(t *testing.T) {
-	run(t, fsm.FirstLevel, func(c *cluster) {
-		time.Sleep(5 * time.Minute)
-		if got := c.get(&metapb.GetHistoryRequest{}).Samples; c.entries != 1 || len(got) != 1 {
-			t.Errorf("%d entries, %d samples", c.entries, len(got))
-		}
-	})
-}
-
 func TestOddStepsAreRefused(t *testing.T) {
 	for _, seconds := range []uint32{1, 90, 86460} {
 		if _, err := New(nil, nil).Get(&metapb.GetHistoryRequest{StepSeconds: seconds}); !errors.Is(err, ErrStep) {

@@ -112,7 +112,7 @@ func (s *scheduleState) memberFor(v *fsm.View, e fsm.TreeEntry) (_ fsm.TreeEntry
 	closed := v.ClosedByMirror(n) // no snapshot of it can be taken
 	matches := s.selector.Matches(n.Labels)
 	s.standby = s.standby || closed && matches
-	withDirectory := s.directory.Node.Directory && len(s.Labels) == 0 && v.KnowsFileBackups() && (e.NeedsListing() || e.BesideFiles && !e.Root)
+	withDirectory := s.directory.Node.Directory && len(s.Labels) == 0 && (e.NeedsListing() || e.BesideFiles && !e.Root)
 	// A directory stays a member, so that its last listing never has files that are deleted now.
 	withDirectory = withDirectory || e.Root && n.Directory && len(s.Labels) == 0 && fsm.ScheduledBackupOf(n, s.Id) != nil
 	switch {

@@ -20,9 +20,6 @@ import (
 // dueVerifications returns a job for each repository that needs a verification or new object locks.
 // A verification is due after new backups, at the pace of retention, and otherwise once a day.
 func (s *Service) dueVerifications(v *fsm.View, now time.Time) (list []jobs.Job) {
-	if !v.KnowsVerification() {
-		return nil
-	}
 	current := s.survey.Load()
 	for _, r := range v.BackupRepositories() {
 		state, lastBackup := cmp.Or(r.Verification, &fsmpb.Verification{}), r.Pruning.GetRetention().GetRequested()

@@ -2,7 +2,6 @@ package ha
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"slices"
 	"strings"
@@ -75,10 +74,8 @@ func (s *Service) Join(ctx context.Context, in *hapb.JoinRequest) (*hapb.Node, e
 	next := &fsmpb.NodeSettings{Name: in.Name, Roles: in.Roles, Priority: in.Priority, Joined: time.Now().Unix()}
 	peer, proven := transport.PeerOf(ctx)
 	restricted := proven && !peer.Roles.Any(trust.Admin)
-	err := errors.Join(s.read(), s.leader.View(func(v *fsm.View) error {
-		next.Unapproved = restricted && v.KnowsAccess()
-		return nil
-	}))
+	next.Unapproved = restricted
+	err := s.read()
 	s.mu.Lock()
 	for id, n := range s.nodes {
 		switch {

@@ -70,9 +70,6 @@ func (s *Service) recordedClients(r *fsmpb.Resource, node string) (out []string)
 
 // connections returns the connections that the log is to have for a node. s.mu is held.
 func (s *Service) connections(x *session) (out []string) {
-	if !s.recordsClients {
-		return nil
-	}
 	for _, served := range x.report.GetServing() {
 		if r := s.resources[served.Name]; r != nil && r.Node == x.node {
 			out = append(out, s.clientsOf(r).now...)

@@ -16,7 +16,6 @@ import (
 	"pstorage/meta/leader"
 	"pstorage/meta/monitoring/events"
 	"pstorage/meta/services/ha/decide"
-	"pstorage/meta/targetpb"
 )
 
 const (
@@ -343,8 +342,6 @@ func (s *Service) describeNode(id string, n *fsmpb.ServingNode) decide.Node {
 	}
 	out.Silent, out.Requests, out.Bytes = time.Since(x.lastSeen), x.load.GetRequests(), x.load.GetBytes()
 	out.Networks, out.Isolated = x.networks()
-	out.Features = uint32(targetpb.FeaturesOf(x.hello))
-	out.NeedsAllNetworks = targetpb.FeaturesOf(x.hello) < targetpb.SomeNetworks
 	out.Reached, out.Missed = s.storage.settledReach(x)
 	out.Changing = time.Since(x.linksChanged) < settleTime
 	return out
@@ -356,7 +353,7 @@ func (s *Service) describeResource(r *fsmpb.Resource, since time.Time) decide.Re
 	set := r.GetSettings()
 	out := decide.Resource{Name: r.Name, Role: roleOf(r), Node: r.Node, Nodes: set.GetNodes(),
 		Priority: set.GetPriority(), Stopped: set.GetStopped(), Broken: r.Broken != "",
-		Addresses: addressesOf(r), HasSecrets: s.targets[r.Name].secrets, Needs: uint32(s.targets[r.Name].needs), Fixed: s.targets[r.Name].fixed,
+		Addresses: addressesOf(r), HasSecrets: s.targets[r.Name].secrets, Fixed: s.targets[r.Name].fixed,
 		MissingPaths: s.missingPaths[r.Name]}
 	for _, e := range r.Events {
 		switch {

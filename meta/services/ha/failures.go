@@ -26,7 +26,7 @@ const recovered = "it works again"
 // watchFailures notes since when resources do not work where they are. s.mu is held.
 func (s *Service) watchFailures() {
 	for name, r := range s.resources {
-		if s.reported(r) != hapb.Serving_FAILED && !s.outdated(r) {
+		if s.reported(r) != hapb.Serving_FAILED {
 			delete(s.failing, name)
 		} else if _, known := s.failing[name]; !known {
 			s.failing[name] = time.Now()
@@ -62,7 +62,7 @@ func failureTimeout(r *fsmpb.Resource) time.Duration {
 
 // hasRecovered reports whether a broken resource works again. s.mu is held.
 func (s *Service) hasRecovered(r *fsmpb.Resource) bool {
-	return r.Broken != "" && s.life(r.Node) == decide.Alive && s.reported(r) == hapb.Serving_SERVING && !s.outdated(r)
+	return r.Broken != "" && s.life(r.Node) == decide.Alive && s.reported(r) == hapb.Serving_SERVING
 }
 
 // recoveries returns the entries that clear the mark of such resources. s.mu is held.

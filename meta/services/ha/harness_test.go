@@ -2,7 +2,6 @@ package ha
 
 import (
 	"bytes"
-	"cmp"
 	"context"
 	"fmt"
 	"log/slog"
@@ -22,7 +21,6 @@ import (
 	"pstorage/meta/leader"
 	"pstorage/meta/metatest"
 	"pstorage/meta/monitoring/health"
-	"pstorage/meta/targetpb"
 )
 
 // lab is a cluster in memory, in virtual time, with nodes that do what they are told.
@@ -180,20 +178,18 @@ type box struct {
 	id          string
 	incarnation uint64
 
-	mu       sync.Mutex
-	cut      bool // it reaches nobody
-	off      bool // for good
-	until    time.Time
-	runs     map[string]uint64 // what is served, with its generation
-	orders   *hapb.Orders      // on the present stream
-	fails    map[string]bool
-	clients  []string
-	hangs    bool              // starts nothing, and reports no failure
-	older    bool              // its version lacks Hello.any_volume
-	features targetpb.Features // 0: those of this version
-	keeps    bool              // hands nothing over
-	stuck    bool              // cannot stop anything
-	stop     func()
+	mu      sync.Mutex
+	cut     bool // it reaches nobody
+	off     bool // for good
+	until   time.Time
+	runs    map[string]uint64 // what is served, with its generation
+	orders  *hapb.Orders      // on the present stream
+	fails   map[string]bool
+	clients []string
+	hangs   bool // starts nothing, and reports no failure
+	keeps   bool // hands nothing over
+	stuck   bool // cannot stop anything
+	stop    func()
 
 	isolated, told bool // nobody answers it in its network; what the leader was told last
 }
@@ -383,7 +379,6 @@ func (b *box) message(number uint64) *hapb.FromNode {
 	m := &hapb.FromNode{Number: number, Report: &hapb.Report{Orders: b.orders.GetNumber()}}
 	if number == 1 {
 		m.Hello = &hapb.Hello{HostId: b.id, Name: "node-" + b.id, Place: "here/" + b.id, Incarnation: b.incarnation, Client: bytes.Repeat([]byte(b.id), 16)}
-		m.Hello.AnyVolume, m.Hello.Features = !b.older, uint32(cmp.Or(b.features, targetpb.Current))
 	}
 	if number == 1 || b.isolated != b.told {
 		link := &hapb.Link{Name: "eth0", Up: true, Networks: []string{fmt.Sprintf("10.0.0.%d/24", 200+b.id[0]-'a')}}

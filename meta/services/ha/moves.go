@@ -110,7 +110,7 @@ func (s *Service) advance() (out []*fsmpb.PlaceResource) {
 			s.end(name, m, err)
 		} else if !m.resting() && s.step(name, m) {
 			e := s.entry(name, m.to, m.why, m.kind)
-			e.Event.NetworkFault = m.network && s.level >= fsm.NetworkFaultLevel
+			e.Event.NetworkFault = m.network
 			if m.broken {
 				e.Broken = "it keeps failing; most recently, " + m.why
 			}

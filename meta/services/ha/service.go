@@ -118,8 +118,6 @@ type Service struct {
 	stranded     map[string]stranded            // by resource
 	missingPaths map[string]map[string][]string // as Initiators.MissingPaths
 
-	recordsClients bool   // all metadata servers know the connections of nodes
-	level          uint64 // of the cluster's metadata
 }
 
 // New returns the service of a leader, and starts it. moved is called when targets have gone to
@@ -144,15 +142,13 @@ func (s *Service) read() error {
 	nodes, resources := map[string]*fsmpb.ServingNode{}, map[string]*fsmpb.Resource{}
 	var targets map[string]targetSet
 	var settings config.Settings
-	var recordsClients, shutDown bool
-	var level uint64
+	var shutDown bool
 	var stalls map[string]stall
 	var better map[string][]string
 	var missingPaths map[string]map[string][]string
-	mixed, stalledFiles, up := s.hasOlderNode(), s.leader.Stalls(), s.leader.ServersUp()
+	stalledFiles, up := s.leader.Stalls(), s.leader.ServersUp()
 	err := s.leader.View(func(v *fsm.View) error {
-		settings, recordsClients, shutDown = config.Parse(v.Config()), v.KnowsConnections(), fsm.Shutdown(v) != nil
-		level = v.Level()
+		settings, shutDown = config.Parse(v.Config()), fsm.Shutdown(v) != nil
 		for _, n := range v.ServingNodes() {
 			n.Drained = n.Drained || isAbsent(v, n.Id)
 			nodes[n.Id] = n
@@ -164,7 +160,7 @@ func (s *Service) read() error {
 			resources[r.Name] = r
 		}
 		all := v.Targets()
-		targets = targetSets(v, all, resources, mixed)
+		targets = targetSets(all, resources)
 		stalls = resourceStalls(v, stalledFiles, up, nodes, resources)
 		if s.initiators != nil {
 			better, missingPaths = s.initiators.BetterOwners(all), s.initiators.MissingPaths(all)
@@ -176,8 +172,8 @@ func (s *Service) read() error {
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.nodes, s.resources, s.targets, s.settings, s.recordsClients = nodes, resources, targets, settings, recordsClients
-	s.shutDown, s.storage.up, s.level, s.missingPaths = shutDown, up, level, missingPaths
+	s.nodes, s.resources, s.targets, s.settings = nodes, resources, targets, settings
+	s.shutDown, s.storage.up, s.missingPaths = shutDown, up, missingPaths
 	s.storage.noteStalls(stalls)
 	s.noteStranded(better)
 	maps.DeleteFunc(s.clients, func(name string, _ *clients) bool { return resources[name] == nil })

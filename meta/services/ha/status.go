@@ -128,8 +128,6 @@ func (s *Service) statusOf(r *fsmpb.Resource) (hapb.Resource_Status, string) {
 		return hapb.Resource_BROKEN, r.Broken
 	case s.moves[r.Name] != nil:
 		return hapb.Resource_MOVING, s.moves[r.Name].why
-	case s.outdated(r):
-		return hapb.Resource_WAITING, s.failure(r)
 	case serves && len(s.unplugged(r)) >= max(len(addressesOf(r)), 1):
 		return hapb.Resource_WAITING, cmp.Or(s.waiting[r.Name], s.impairment(r))
 	case serves && s.storage.isStalled(r.Name):

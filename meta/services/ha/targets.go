@@ -4,23 +4,19 @@ import (
 	"net/netip"
 	"slices"
 
-	"pstorage/internal/nqn"
 	"pstorage/meta/fsm"
 	"pstorage/meta/fsm/fsmpb"
-	"pstorage/meta/targetpb"
 )
 
 // targetSet describes the iSCSI targets of one resource.
 type targetSet struct {
-	shared  []string // their names, if they share addresses
-	secrets bool     // one of them has a CHAP account
-	needs   targetpb.Features
+	shared  []string                // their names, if they share addresses
+	secrets bool                    // one of them has a CHAP account
 	fixed   map[string][]netip.Addr // by host, the addresses of a target that spans hosts
 }
 
-// targetSets describes the targets of each resource that has some. What they need of a node is
-// complete only if the versions are mixed, because that takes reading the volumes of all LUNs.
-func targetSets(v *fsm.View, targets []*fsmpb.Target, resources map[string]*fsmpb.Resource, mixed bool) map[string]targetSet {
+// targetSets describes the targets of each resource that has some.
+func targetSets(targets []*fsmpb.Target, resources map[string]*fsmpb.Resource) map[string]targetSet {
 	sets := map[string]targetSet{}
 	for _, t := range targets {
 		name := fsm.ResourceOf(t)
@@ -32,33 +28,10 @@ func targetSets(v *fsm.View, targets []*fsmpb.Target, resources map[string]*fsmp
 			set.shared = append(set.shared, t.Name)
 		}
 		set.secrets = set.secrets || len(fsm.AccountsOf(t)) > 0
-		set.needs, set.fixed = max(set.needs, featuresFor(v, t, mixed)), fsm.FixedAddresses(t)
+		set.fixed = fsm.FixedAddresses(t)
 		sets[name] = set
 	}
 	return sets
-}
-
-func (s *Service) hasOlderNode() bool {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	for _, x := range s.sessions {
-		if targetpb.FeaturesOf(x.hello) < targetpb.SAN {
-			return true
-		}
-	}
-	return false
-}
-
-func featuresFor(v *fsm.View, t *fsmpb.Target, mixed bool) targetpb.Features {
-	switch {
-	case nqn.Is(t.Name):
-		return targetpb.NVMe
-	case fsm.Spans(t) || fsm.MasksLuns(t) || mixed && fsm.HasMarkedLun(v, t):
-		return targetpb.SAN
-	case len(t.Shared) > 0 || slices.ContainsFunc(t.Luns, (*fsmpb.Lun).GetKept):
-		return targetpb.AnyVolume
-	}
-	return 0
 }
 
 // resolve returns the name of the resource that an administrator means. The name of a target that
@@ -90,16 +63,7 @@ func (s *Service) hasSecrets() bool {
 	return false
 }
 
-// outdated reports whether a resource is on a node whose version cannot serve it. s.mu is held.
-func (s *Service) outdated(r *fsmpb.Resource) bool {
-	x := s.sessions[r.Node]
-	return x != nil && !x.ended && targetpb.FeaturesOf(x.hello) < s.targets[r.Name].needs && !r.GetSettings().GetStopped()
-}
-
 // failure returns why a resource does not work on its node. s.mu is held.
 func (s *Service) failure(r *fsmpb.Resource) string {
-	if s.outdated(r) {
-		return "targetd is too old for the features that the target uses; upgrade it"
-	}
 	return s.sessions[r.Node].serving(r.Name).GetFailure()
 }

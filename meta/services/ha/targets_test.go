@@ -2,16 +2,13 @@ package ha
 
 import (
 	"fmt"
-	"strings"
 	"testing"
 	"time"
 
-	"pstorage/internal/nqn"
 	"pstorage/meta/fsm"
 	"pstorage/meta/fsm/fsmpb"
 	"pstorage/meta/hapb"
 	"pstorage/meta/leader"
-	"pstorage/meta/targetpb"
 )
 
 const sharedResource = fsm.TargetResource + "10.0.0.1"
@@ -43,13 +40,6 @@ func (l *lab) allOn(node string) {
 	})
 }
 
-func (l *lab) downgrade(node string) {
-	b := l.boxes[node]
-	b.set(func() { b.older = true })
-	b.hangUp()
-	time.Sleep(time.Second)
-}
-
 func TestTargetsThatShareAnAddressMoveTogether(t *testing.T) {
 	inLab(t, func(l *lab) {
 		l.share(20)
@@ -70,54 +60,5 @@ func TestTargetsThatShareAnAddressMoveTogether(t *testing.T) {
 		l.boxes[second].end()
 		time.Sleep(leader.NodeLease)
 		l.allOn(map[string]string{"a": "c", "c": "a"}[second])
-	})
-}
-
-func TestASharedAddressAvoidsOlderNodes(t *testing.T) {
-	inLab(t, func(l *lab) {
-		l.share(2)
-		l.downgrade("b")
-		if err := l.move(sharedResource, "b"); err == nil || !strings.Contains(err.Error(), "too old") {
-			t.Errorf("a move to an older node: %v", err)
-		}
-		l.downgrade("a")
-		if r := l.status(sharedResource); r.Status != hapb.Resource_WAITING || !strings.Contains(r.Reason, "too old") {
-			t.Errorf("%v", r)
-		}
-		time.Sleep(failTimeout)
-		l.allOn("c")
-	})
-}
-
-func TestALunWithTheNewWWIDAvoidsOlderNodes(t *testing.T) {
-	inLab(t, func(l *lab) {
-		x := &fsmpb.Target{Name: "t", Host: "a", Portals: []*fsmpb.Portal{{Address: "10.0.0.1"}}}
-		x = l.cluster.Do(&fsmpb.Command{Command: &fsmpb.Command_CreateTarget{CreateTarget: &fsmpb.CreateTarget{Target: x}}}).(*fsmpb.Target)
-		x.Enabled = true
-		x = l.cluster.Do(&fsmpb.Command{Command: &fsmpb.Command_SetTarget{SetTarget: &fsmpb.SetTarget{Revision: x.Revision, Target: x}}}).(*fsmpb.Target)
-		l.cluster.Do(&fsmpb.Command{Command: &fsmpb.Command_AddLun{AddLun: &fsmpb.AddLun{Name: x.Name, Revision: x.Revision, Size: 512}}})
-		l.downgrade("b")
-		if err := l.move(fsm.ResourceOf(x), "b"); err == nil || !strings.Contains(err.Error(), "too old") {
-			t.Errorf("a move to an older node: %v", err)
-		}
-	})
-}
-
-func TestASubsystemAvoidsNodesOfTheLastRelease(t *testing.T) {
-	inLab(t, func(l *lab) {
-		x := &fsmpb.Target{Name: nqn.Prefix + "s", Host: "a", Portals: []*fsmpb.Portal{{Address: "10.0.0.1"}}}
-		x = l.cluster.Do(&fsmpb.Command{Command: &fsmpb.Command_CreateTarget{CreateTarget: &fsmpb.CreateTarget{Target: x}}}).(*fsmpb.Target)
-		x.Enabled = true
-		l.cluster.Do(&fsmpb.Command{Command: &fsmpb.Command_SetTarget{SetTarget: &fsmpb.SetTarget{Revision: x.Revision, Target: x}}})
-		b := l.boxes["b"]
-		b.set(func() { b.features = targetpb.SAN })
-		b.hangUp()
-		time.Sleep(time.Second)
-		if err := l.move(fsm.ResourceOf(x), "b"); err == nil || !strings.Contains(err.Error(), "too old") {
-			t.Errorf("a move to an older node: %v", err)
-		}
-		if err := l.move(fsm.ResourceOf(x), "c"); err != nil {
-			t.Error(err)
-		}
 	})
 }

@@ -100,12 +100,9 @@ func (s *shutdown) check(force bool) (warnings []string, err error) {
 	}
 	var open, unstoppable []string
 	err = s.leader.View(func(v *fsm.View) error {
-		if v.Level() < fsm.ShutdownLevel {
-			return fsm.ErrLevel
-		}
 		open = s.leader.OpenOn(v, func(_, _ string) bool { return true })
 		for _, id := range s.running(v, nil).Servers {
-			if !stoppable[uint64(id)] { // the first release does not register its daemons
+			if !stoppable[uint64(id)] {
 				unstoppable = append(unstoppable, fmt.Sprint(id))
 			}
 		}

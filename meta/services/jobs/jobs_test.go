@@ -334,7 +334,7 @@ func TestStaleAndMalformedPollsChangeNothing(t *testing.T) {
 	})
 }
 
-func TestAWorkerIsQuietWithAnOlderLeader(t *testing.T) {
+func TestAWorkerThatMayNotRunJobsIsQuiet(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		ctx, cancel := context.WithTimeout(t.Context(), 10*time.Minute)
 		defer cancel()
@@ -343,7 +343,7 @@ func TestAWorkerIsQuietWithAnOlderLeader(t *testing.T) {
 		worker.Run(ctx, worker.Config{Host: "a", Logger: slog.New(slog.NewTextHandler(&log, nil)),
 			Poll: func(context.Context, *metapb.PollRequest) (*metapb.PollReply, error) {
 				polls++
-				return nil, status.Error(codes.Unimplemented, "unknown service")
+				return nil, status.Error(codes.PermissionDenied, "no role")
 			}})
 		if polls > 31 || log.Len() > 0 {
 			t.Errorf("%d polls; log: %s", polls, &log)

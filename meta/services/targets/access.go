@@ -34,18 +34,6 @@ func hasName(initiators []string, name string) bool {
 	return slices.ContainsFunc(initiators, func(other string) bool { return strings.EqualFold(other, name) })
 }
 
-func allows(t *fsmpb.Target, initiator string) bool {
-	return len(t.Initiators) == 0 || slices.Contains(t.Initiators, initiator)
-}
-
-// narrows reports whether an initiator that may use a target loses that right.
-func narrows(before, after *fsmpb.Target) bool {
-	if len(before.Initiators) == 0 {
-		return len(after.Initiators) > 0
-	}
-	return slices.ContainsFunc(before.Initiators, func(name string) bool { return name != nobody && !allows(after, name) })
-}
-
 // enforced returns the newest revision of a target whose removed initiators and LUNs can no longer
 // write, according to its node.
 func (s *Service) enforced(t *fsmpb.Target, status targetpb.Target_Status) uint64 {
@@ -58,12 +46,5 @@ func (s *Service) enforced(t *fsmpb.Target, status targetpb.Target_Status) uint6
 	if n == nil {
 		return 0
 	}
-	if n.features >= targetpb.AnyVolume {
-		return n.enforced[t.Name]
-	}
-	served := n.served[t.Name] // an older node ends no sessions, so it must have none to end
-	if slices.ContainsFunc(served.GetSessions(), func(x *targetpb.Session) bool { return !allows(t, x.Initiator) }) {
-		return 0
-	}
-	return served.GetRevision()
+	return n.enforced[t.Name]
 }

@@ -80,12 +80,8 @@ func (s *Service) SetTarget(ctx context.Context, in *targetpb.SetTargetRequest) 
 
 // mayChange refuses settings that the target cannot take in its present state.
 func (s *Service) mayChange(now *current, next *fsmpb.Target) error {
-	needsStop := narrows(now.Target, next) && s.lacks(now.Host, endSessions)
-	if needsStop && now.Enabled {
-		return refused("%s, or stop the target first", tooOld(now.node, endSessions))
-	}
 	samePortals := slices.EqualFunc(now.Portals, next.Portals, func(p, q *fsmpb.Portal) bool { return proto.Equal(p, q) })
-	if !needsStop && (samePortals || keepsPaths(now.Target, next)) && now.Account == next.Account && now.Mutual == next.Mutual {
+	if (samePortals || keepsPaths(now.Target, next)) && now.Account == next.Account && now.Mutual == next.Mutual {
 		return nil
 	}
 	if err := s.stopped(now); err != nil || samePortals {
@@ -133,7 +129,7 @@ func (s *Service) RegisterTarget(ctx context.Context, in *targetpb.RegisterTarge
 		if err := s.stopped(now); err != nil {
 			return nil, err
 		}
-		if err := s.mayRegister(now, host); err != nil {
+		if err := s.mayRegister(now); err != nil {
 			return nil, err
 		}
 		next := proto.CloneOf(now.Target)
@@ -197,8 +193,6 @@ func (s *Service) StopTarget(ctx context.Context, in *targetpb.StopTargetRequest
 			if connected, err = s.connected(now); connected || err != nil {
 				return nil, err
 			}
-		} else if err := s.mayTake(ctx, now, in); err != nil {
-			return nil, err
 		}
 		next := proto.CloneOf(now.Target)
 		next.Enabled = false
@@ -259,19 +253,12 @@ func (s *Service) ListTargets(ctx context.Context, in *targetpb.ListTargetsReque
 	out := &targetpb.ListTargetsReply{Refused: s.refusedHosts()}
 	if in.Name != "" {
 		name, err := fsm.TargetName(in.Name)
-		older := !in.KnowsMasks && !in.Sessions
-		if err == nil && older {
-			err = s.leader.View(func(v *fsm.View) error { return checkAutomatic(v, name) })
-		}
 		if err != nil {
 			return nil, leader.Status(err)
 		}
 		t, err := s.one(name)
 		if err != nil {
 			return nil, err
-		}
-		if older && slices.ContainsFunc(t.Luns, func(l *targetpb.Lun) bool { return l.Mask != nil }) {
-			t.Initiators = []string{nobody} // an older backup would record the LUNs as open
 		}
 		out.Targets = append(out.Targets, t)
 		return out, nil

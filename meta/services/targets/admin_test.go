@@ -20,9 +20,8 @@ func TestWhatARunningTargetIsServedWithStays(t *testing.T) {
 		r.start("t")
 		n.follow()
 		served := map[string]*targetpb.SetTargetRequest{
-			"portals":    {Portals: []*targetpb.Portal{{Address: "10.0.0.9"}}},
-			"account":    {Account: new("u")},
-			"initiators": {Initiators: &targetpb.InitiatorList{Names: []string{"iqn.host1"}}},
+			"portals": {Portals: []*targetpb.Portal{{Address: "10.0.0.9"}}},
+			"account": {Account: new("u")},
 		}
 		refuse := func(code codes.Code) {
 			t.Helper()
@@ -53,7 +52,7 @@ func TestWhatARunningTargetIsServedWithStays(t *testing.T) {
 			}
 		}
 		_, x := r.status("t")
-		if len(x.Portals) != 1 || x.Portals[0].Address != "10.0.0.9" || len(x.Groups) != 0 || x.Account != "u" || len(x.Initiators) != 1 {
+		if len(x.Portals) != 1 || x.Portals[0].Address != "10.0.0.9" || len(x.Groups) != 0 || x.Account != "u" {
 			t.Errorf("%v", x)
 		}
 	})

@@ -39,7 +39,7 @@ func (s *Service) describe(v *fsm.View, t *fsmpb.Target, sessions bool) *targetp
 	}
 	served, how := s.report(t.Host, t.Name)
 	name := s.nameOf(v, t.Host)
-	out.Status, out.Failure = s.stateOn(v, name, t, served, how, held)
+	out.Status, out.Failure = state(t, served, how, held)
 	out.Enforced = new(s.enforced(t, out.Status))
 	if out.Failure == "" && out.Status == targetpb.Target_FAILED {
 		out.Failure = fmt.Sprintf("node %s is down", name)
@@ -72,16 +72,6 @@ func lunSize(v *fsm.View, volume *fsmpb.Node) uint64 {
 		}
 	}
 	return volume.Size
-}
-
-// stateOn is state for a node that may be too old for the target.
-func (s *Service) stateOn(v *fsm.View, node string, t *fsmpb.Target, served *targetpb.Served, how hearing, held bool) (targetpb.Target_Status, string) {
-	if t.Enabled && how == alive && s.lacks(t.Host, feature{since: targetpb.Current}) {
-		if f := neededBy(v, t); s.lacks(t.Host, f) {
-			return targetpb.Target_FAILED, tooOld(node, f)
-		}
-	}
-	return state(t, served, how, held)
 }
 
 // state derives a target's state from its record, the last report of its node, whether the node is

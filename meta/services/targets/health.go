@@ -16,7 +16,6 @@ import (
 func (s *Service) Failures(v *fsm.View, add func(health.Condition)) {
 	add = inOwnTerms(add)
 	targets := v.Targets()
-	s.exposures(v, targets, add)
 	for _, t := range targets {
 		if !t.Enabled || t.Host == "" {
 			continue
@@ -31,7 +30,7 @@ func (s *Service) Failures(v *fsm.View, add func(health.Condition)) {
 				What: "cannot serve a LUN on host " + name + ": " + served.Sessions[i].Problem})
 		}
 		c := health.Condition{Severity: health.Blocked, Kind: health.Target, Object: t.Name}
-		switch now, failure := s.stateOn(v, name, t, served, how, false); {
+		switch now, failure := state(t, served, how, false); {
 		case now == targetpb.Target_FAILED && how == silent:
 			c.Code, c.What = catalog.TargetDown, "{is|are} unavailable because targetd on host "+name+" is down"
 			c.Advice, c.Since = "start targetd on the host, or move the target to another host (iscsi move, or unregister "+

@@ -153,11 +153,7 @@ func (s *Service) admit(ctx context.Context, in *targetpb.SyncRequest) (host str
 	var claims []claim
 	var stale bool   // the record of the host is outdated
 	var owner []byte // the machine that the host belongs to from now on
-	var features uint32
 	err = s.leader.View(func(v *fsm.View) error {
-		if !v.KnowsHosts() {
-			return nil
-		}
 		if named := v.HostNamed(in.Host); in.HostId == "" && named != nil {
 			from.Id = named.Id
 		}
@@ -167,13 +163,10 @@ func (s *Service) admit(ctx context.Context, in *targetpb.SyncRequest) (host str
 		host = from.Id
 		known := v.Host(host)
 		owner = known.GetNode()
-		if machine, proven := transport.PeerOf(ctx); proven && v.KnowsAccess() {
+		if machine, proven := transport.PeerOf(ctx); proven {
 			owner = machine.Node[:] // Claim.Check has passed
 		}
-		if v.Level() >= fsm.SANLevel {
-			features = in.Features
-		}
-		stale = in.HostId != "" && (known == nil || known.Name != from.Name || known.Place != from.Place || known.Features != features ||
+		stale = in.HostId != "" && (known == nil || known.Name != from.Name || known.Place != from.Place || known.Features != in.Features ||
 			known.Address != from.Address || !bytes.Equal(known.Node, owner) || hasTargetsByName(v, from))
 		if stale || in.HostId == "" {
 			claims = claimsOn(v, from)
@@ -186,7 +179,7 @@ func (s *Service) admit(ctx context.Context, in *targetpb.SyncRequest) (host str
 	if other, err = s.take(host, from, claims, in); other != nil || err != nil || !stale {
 		return host, other, err
 	}
-	record := &fsmpb.Host{Id: from.Id, Name: from.Name, Place: from.Place, Address: from.Address, Node: owner, Features: features}
+	record := &fsmpb.Host{Id: from.Id, Name: from.Name, Place: from.Place, Address: from.Address, Node: owner, Features: in.Features}
 	_, err = s.propose(ctx, &fsmpb.Command{Command: &fsmpb.Command_SetHost{SetHost: &fsmpb.SetHost{Host: record}}})
 	return host, nil, err
 }

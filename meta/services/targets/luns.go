@@ -23,7 +23,7 @@ func (s *Service) AddLun(ctx context.Context, in *targetpb.AddLunRequest) (*targ
 	writers := exclusion{leader: s.leader}
 	defer writers.end()
 	return s.change(ctx, in.Name, in.Revision, func(now *current) (*fsmpb.Command, error) {
-		if err := cmp.Or(s.mayMask(now, nil, in.Mask), s.servesNewVolumes(now)); err != nil {
+		if err := s.mayMask(now, in.Mask); err != nil {
 			return nil, err
 		}
 		if now.Enabled && in.Disk != "" {
@@ -67,10 +67,7 @@ func (s *Service) addKeptLun(ctx context.Context, in *targetpb.AddLunRequest) (*
 		if err != nil || added {
 			return nil, err
 		}
-		if fsm.HasMarkedSerial(f.Node) {
-			err = s.supports(now.Host, keepWWID)
-		}
-		if err := cmp.Or(s.supports(now.Host, serveKept), err, s.mayMask(now, nil, in.Mask)); err != nil {
+		if err := s.mayMask(now, in.Mask); err != nil {
 			return nil, err
 		}
 		if now.Enabled { // a writer need not have taken the lease yet

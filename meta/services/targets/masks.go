@@ -17,10 +17,7 @@ import (
 func (s *Service) SetLun(ctx context.Context, in *targetpb.SetLunRequest) (*targetpb.Target, error) {
 	return s.change(ctx, in.Name, in.Revision, func(now *current) (*fsmpb.Command, error) {
 		l, err := lun(now, in.Number)
-		if err == nil && (in.GetOffline() || len(in.Unblock) > 0) {
-			err = s.supports(now.Host, maskLuns)
-		}
-		if err := cmp.Or(err, s.mayMask(now, l.GetMask(), in.Mask)); err != nil {
+		if err := cmp.Or(err, s.mayMask(now, in.Mask)); err != nil {
 			return nil, err
 		}
 		next := proto.CloneOf(l)
@@ -73,14 +70,10 @@ func (s *Service) keepsLogins(now *current, old, next *fsmpb.Lun) error {
 	return nil
 }
 
-// mayMask refuses a mask that the hosts cannot enforce. Only the target's own host matters if it
-// replaces an old mask, so that access can be revoked while an older node runs elsewhere.
-func (s *Service) mayMask(now *current, old *fsmpb.LunMask, mask *targetpb.LunMask) error {
+// mayMask refuses a mask with a group that is unknown, or whose account the hosts must not learn.
+func (s *Service) mayMask(now *current, mask *targetpb.LunMask) error {
 	if mask == nil {
 		return nil
-	}
-	if err := s.supports(now.Host, maskLuns); err != nil {
-		return err
 	}
 	return s.leader.View(func(v *fsm.View) error {
 		for _, access := range mask.Groups {
@@ -89,10 +82,7 @@ func (s *Service) mayMask(now *current, old *fsmpb.LunMask, mask *targetpb.LunMa
 				return err
 			}
 		}
-		if old != nil {
-			return nil
-		}
-		return s.checkExposure(v)
+		return nil
 	})
 }
 

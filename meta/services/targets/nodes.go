@@ -36,7 +36,6 @@ type node struct {
 	lastSeen     time.Time
 	left         bool // it has shut down in order, and serves nothing
 	served       map[string]*targetpb.Served
-	features     targetpb.Features
 	relayAddress string
 	enforced     map[string]uint64 // by target
 }
@@ -102,7 +101,7 @@ func (s *Service) report(host, target string) (served *targetpb.Served, how hear
 func (s *Service) note(host string, from *targetpb.Host, in *targetpb.SyncRequest) error {
 	n := &node{host: from, name: in.HostName, incarnation: in.Incarnation, client: in.Client,
 		lastSeen: time.Now(), left: in.Leaving, served: map[string]*targetpb.Served{}, enforced: in.Enforced,
-		features: targetpb.FeaturesOf(in), relayAddress: in.RelayAddress}
+		relayAddress: in.RelayAddress}
 	for _, t := range in.Served {
 		t.Failure = shorten(t.Failure)
 		n.served[t.Name] = t

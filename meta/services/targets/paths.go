@@ -56,8 +56,6 @@ func (s *Service) standbyFailures(v *fsm.View, t *fsmpb.Target) string {
 		case host == t.Host:
 		case how == silent:
 			texts = append(texts, "targetd on host "+name+" is down")
-		case s.lacks(host, neededForPaths(t)):
-			texts = append(texts, tooOld(name, neededForPaths(t)))
 		case lacksApproval(v, t, host):
 			texts = append(texts, unapproved(name))
 		case served.GetFailure() != "" && s.hasOwner(t):

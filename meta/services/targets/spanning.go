@@ -26,8 +26,6 @@ func (s *Service) resolvePortals(t *fsmpb.Target, before []*fsmpb.Portal) error 
 				return invalid("portal %.60s: either all portals or none must name a host", p.Address)
 			case h == nil:
 				return refused("portal %.60s: host %.60q is unknown; start targetd there, and use the name that pstorage host-id shows", p.Address, p.Host)
-			case s.lacks(h.Id, neededForPaths(t)):
-				return refused("%s", tooOld(h.Name, neededForPaths(t)))
 			}
 			p.Host = h.Id
 		}

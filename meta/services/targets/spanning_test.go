@@ -3,7 +3,6 @@ package targets
 import (
 	"bytes"
 	"fmt"
-	"slices"
 	"testing"
 	"time"
 
@@ -103,25 +102,6 @@ func TestPortalsChangeOnlineWithoutReusingAGroup(t *testing.T) {
 		x := ok[*targetpb.Target](r)(r.SetTarget(background, &targetpb.SetTargetRequest{Name: "t", Portals: portalsOn(c, a)}))
 		if b.sync(); x.Portals[0].Group != 3 || x.Portals[1].Group != 1 || len(b.got) > 0 {
 			t.Errorf("%v; the removed host has %v", x, b.got)
-		}
-	})
-}
-
-func TestAnOlderNodeNeverServesAMaskedLun(t *testing.T) {
-	bubble(t, func(r *registry) {
-		n := r.currentNode('a')
-		r.start(r.create("t", "10.0.0.1", n.host).Name)
-		hide := &targetpb.SetLunRequest{Name: "t", Number: 1, Mask: &targetpb.LunMask{}}
-		ok[*targetpb.Target](r)(r.SetLun(background, hide))
-		if _, x := r.status("t"); !slices.Equal(x.Initiators, []string{nobody}) {
-			t.Errorf("an older backup would record the initiators %q", x.Initiators)
-		}
-		n.features = targetpb.AnyVolume
-		n.follow()
-		_, err := r.SetLun(background, hide)
-		r.want(codes.FailedPrecondition, err)
-		if r.is("t", targetpb.Target_FAILED); len(n.got) > 0 || !r.hasCondition("targetd-too-old") {
-			t.Errorf("assigned %v", n.got)
 		}
 	})
 }

@@ -13,27 +13,6 @@ import (
 
 const subsystem = nqn.Prefix + "s"
 
-func TestAnOlderNodeIsNotGivenASubsystem(t *testing.T) {
-	bubble(t, func(r *registry) {
-		n := r.currentNode('a')
-		n.features = targetpb.NVMe
-		n.sync()
-		r.create(subsystem, "10.0.0.1", n.host)
-		r.create(subsystem+"2", "10.0.0.2", "")
-		r.start(subsystem)
-		if n.follow(); len(n.got) != 1 || n.got[0].Portals[0].Address != "10.0.0.1:4420" {
-			t.Errorf("assigned %v", n.got)
-		}
-		n.features = targetpb.SAN
-		n.follow()
-		if _, x := r.status(subsystem); len(n.got) > 0 || !strings.Contains(x.Failure, "too old to serve an NVMe subsystem") || !r.hasCondition("target-down") {
-			t.Errorf("assigned %v; failure: %s", n.got, x.Failure)
-		}
-		_, err := r.RegisterTarget(background, &targetpb.RegisterTargetRequest{Name: subsystem + "2", Host: n.host})
-		r.want(codes.FailedPrecondition, err)
-	})
-}
-
 func TestASubsystemRefusesWhatNoHostCouldUse(t *testing.T) {
 	const secret = "DHHC-1:00:AAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAACtVQoZ:"
 	bubble(t, func(r *registry) {

@@ -71,7 +71,7 @@ func (s *Service) assignment(host string, in *targetpb.SyncRequest) (*targetpb.S
 	key, keyErr := s.leader.Key()
 	out := &targetpb.SyncReply{}
 	err := s.leader.View(func(v *fsm.View) error {
-		targets, accounts := assigned(v, host, targetpb.FeaturesOf(in))
+		targets, accounts := assigned(v, host)
 		relays := s.relayAddresses(targets)
 		out.Revision = digest(v, targets, accounts, relays)
 		if out.Changed = out.Revision != in.Revision; !out.Changed {
@@ -99,10 +99,10 @@ func (s *Service) assignment(host string, in *targetpb.SyncRequest) (*targetpb.S
 }
 
 // assigned returns a node's targets and the accounts that they use, both by name.
-func assigned(v *fsm.View, host string, features targetpb.Features) (targets []*fsmpb.Target, accounts []*fsmpb.Account) {
+func assigned(v *fsm.View, host string) (targets []*fsmpb.Target, accounts []*fsmpb.Account) {
 	var users []string
 	for _, t := range v.Targets() {
-		if slices.Contains(fsm.HostsOf(t), host) && (features >= targetpb.Current || features >= neededBy(v, t).since) && !lacksApproval(v, t, host) {
+		if slices.Contains(fsm.HostsOf(t), host) && !lacksApproval(v, t, host) {
 			targets = append(targets, t)
 			users = append(users, fsm.AccountsOf(t)...)
 		}

@@ -26,21 +26,13 @@ func (e *Engine) wanted(v *fsm.View) []*fsm.Copy {
 	var ready, blocked []*fsm.Copy
 	for _, c := range e.surveyor.compactions(v) {
 		j := e.jobs[string(c.Original)]
-		if failed := j != nil && time.Now().Before(j.again); failed || e.leader.CheckCopySpace(v, c) != nil || e.checkClients(v, c) != nil {
+		if failed := j != nil && time.Now().Before(j.again); failed || e.leader.CheckCopySpace(v, c) != nil || v.CheckFollowers(c) != nil {
 			blocked = append(blocked, c)
 		} else {
 			ready = append(ready, c)
 		}
 	}
 	return v.CopiesWith(ready, blocked)
-}
-
-// checkClients fails while a client of an older version keeps a copy from replacing its original.
-func (e *Engine) checkClients(v *fsm.View, c *fsm.Copy) error {
-	if err := v.CheckFollowers(c); err != nil || !c.Compacts() {
-		return err
-	}
-	return e.leader.CheckSnapshotReaders()
 }
 
 // deadBlocks returns the blocks that a copy can leave out. It abandons a compaction of an earlier

@@ -78,9 +78,6 @@ type Leader interface {
 	// FreezeLayer has an open volume flush its top layer and continue in a new one. The frozen layer
 	// is not merged until release is called.
 	FreezeLayer(ctx context.Context, f *fsm.File) (release func(), err error)
-	// CheckSnapshotReaders fails while a front end might read a deleted snapshot through a compacted
-	// level.
-	CheckSnapshotReaders() error
 }
 
 // Engine makes copies for one leader.
@@ -240,7 +237,7 @@ func (e *Engine) advance(ctx context.Context, v *fsm.View, c *fsm.Copy, j *job) 
 		}
 	default:
 		if j.blocked = cmp.Or(space, doubt); j.blocked == nil && (!j.urgent || c.Compacts()) {
-			j.blocked = e.checkClients(v, c) // the copy would take space until that client leaves
+			j.blocked = v.CheckFollowers(c) // the copy would take space until that client leaves
 		}
 		if j.blocked == nil && e.hasSlot(j) {
 			e.start(ctx, c, j, func(ctx context.Context) error { return e.fill(ctx, c, j) })
@@ -269,7 +266,7 @@ func (e *Engine) obstacle(v *fsm.View, c *fsm.Copy) error {
 	if v.WeakerThanOriginal(c) {
 		return errDegraded
 	}
-	return e.checkClients(v, c)
+	return v.CheckFollowers(c)
 }
 
 // hasSlot reports whether another copy may be filled now. Called with mu held.

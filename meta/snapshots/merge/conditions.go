@@ -16,9 +16,9 @@ const stalledAfter = 15 * time.Minute
 
 // obstacle is a server that a merge waits for.
 type obstacle struct {
-	server    uint32
-	down, old bool // neither: its order has failed
-	since     time.Time
+	server uint32
+	down   bool // or else its order has failed
+	since  time.Time
 }
 
 // noteStalled records the jobs that have waited long. Called with mu held.
@@ -45,13 +45,10 @@ func (e *Engine) Conditions(v *fsm.View, add func(health.Condition)) {
 		}
 		c := health.Condition{Code: catalog.MergeStalled, Kind: health.Volume, Object: strings.TrimPrefix(v.Path(v.VolumeOf(file)), "/"),
 			What: "{has|have} deleted snapshots that still count toward the snapshot limit, because "}
-		switch {
-		case o.down:
+		if o.down {
 			c.What += fmt.Sprintf("chunk server %d is down", o.server)
 			c.Advice = fmt.Sprintf(`start the chunk server, or run "pstorage disk remove %d" on its host if its disk is lost`, o.server)
-		case o.old:
-			c.What, c.Advice = c.What+"a chunk server is too old to merge them", "upgrade all chunk servers"
-		default:
+		} else {
 			c.What += fmt.Sprintf("chunk server %d fails to merge them", o.server)
 			c.Advice = "check the log, the disk and the free space of the chunk server"
 		}

@@ -302,17 +302,16 @@ func (j *job) reach(v *fsm.View) {
 // all have answered. Called with mu held.
 func (e *Engine) order(ctx context.Context, j *job) (all bool) {
 	left, stuck, why := 0, 0, obstacle{}
-	allowed := j.emptying || e.sessions.MayMerge()
 	for id, o := range j.servers {
 		s := e.sessions.Get(id)
 		if o.answered || o.former && !o.underway && (s == nil || o.failed) {
 			continue
 		}
 		left++
-		usable := allowed && s != nil && (j.emptying || s.ComparesContent())
+		usable := s != nil
 		if !usable && !o.underway || o.failed {
 			if stuck++; why.server == 0 || id < why.server {
-				why = obstacle{server: id, down: s == nil, old: s != nil && !usable}
+				why = obstacle{server: id, down: s == nil}
 			}
 		}
 		if !usable || o.underway || time.Now().Before(o.again) {

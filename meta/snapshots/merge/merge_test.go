@@ -407,22 +407,6 @@ func TestRecoveredMetadataLoseNoLayerThatAServerNeeds(t *testing.T) {
 	})
 }
 
-func TestNoLayerIsMergedUntilTheLastServerIsUpgraded(t *testing.T) {
-	play(t, func(t *testing.T, c *scene) {
-		c.snapshots(c.v, 1)
-		c.s[1].Stop()
-		c.s[1].TrustsChecksums.Store(true)
-		c.s[1].Start()
-		synctest.Wait()
-		c.delete(t, c.v, 1)
-		c.Never(time.Minute, "a merge", func() bool { return merges(c.s[0])+merges(c.s[1]) > 0 })
-		c.s[1].Stop()
-		c.s[1].TrustsChecksums.Store(false)
-		c.s[1].Start()
-		c.Within(20*time.Second, "the layer is gone", c.has(c.v, 2))
-	})
-}
-
 // countingLeader counts the views of an engine. Without jobs, each of them is a scan.
 type countingLeader struct {
 	merge.Leader

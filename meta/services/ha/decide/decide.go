@@ -79,9 +79,7 @@ type Node struct {
 	Requests uint64 // of clients, per second
 	Bytes    uint64
 
-	Unapproved       bool   // it must not learn CHAP secrets
-	Features         uint32 // rises with its version
-	NeedsAllNetworks bool   // its version starts no resource without all of its addresses
+	Unapproved bool // it must not learn CHAP secrets
 }
 
 // Resource is what a node serves.
@@ -102,7 +100,6 @@ type Resource struct {
 	Stayed     time.Duration // since its last move
 	Restarts   int           // of its node's daemon, lately and since it came there
 
-	Needs uint32 // the least Features of its node
 	// Fixed has, by node, the addresses of a target that spans hosts. No other node can serve it.
 	Fixed map[string][]netip.Addr
 	// WantedOn has the nodes that its initiators reach, if none of them reaches its node.
@@ -378,8 +375,6 @@ func (n *Node) Refusal(r *Resource) string {
 		return "is not allowed to run it"
 	case r.HasSecrets && n.Unapproved:
 		return "is not approved for CHAP secrets"
-	case n.Features < r.Needs:
-		return "runs a targetd that is too old for it"
 	}
 	return ""
 }

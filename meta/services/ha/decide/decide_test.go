@@ -404,7 +404,6 @@ func TestSomeNetworksAreBetterThanNone(t *testing.T) {
 	}{
 		"its node dies beside a dead switch":  {"1 1 1", func(n []Node, _ *Resource) { n[0].Life = Dead }, "t>b"},
 		"a node with both is preferred":       {"1 1 12", func(n []Node, _ *Resource) { n[0].Life = Dead }, "t>c"},
-		"an older node needs both":            {"1 1 1", func(n []Node, _ *Resource) { n[0].Life, n[1].NeedsAllNetworks = Dead, true }, "t>c"},
 		"its node loses the last":             {"- - 2", nil, "t>c"},
 		"its node loses one":                  {"1 1 12", nil, "t>c"},
 		"others are equally impaired":         {"1 2 1", nil, "t waits"},

@@ -26,13 +26,8 @@ func (n *Node) isCutOff(r *Resource) bool { return len(n.lacks(r)) >= max(len(r.
 
 // CanStart reports whether the node has the links that it needs to start a resource.
 func (n *Node) CanStart(r *Resource) bool {
-	links := 0
-	for _, ip := range r.Addresses {
-		if within(n.Networks, ip) {
-			links++
-		}
-	}
-	return links == len(r.Addresses) || links > 0 && !n.NeedsAllNetworks
+	hasLink := func(ip netip.Addr) bool { return within(n.Networks, ip) }
+	return len(r.Addresses) == 0 || slices.ContainsFunc(r.Addresses, hasLink)
 }
 
 func within(networks []netip.Prefix, ip netip.Addr) bool {

@@ -28,10 +28,9 @@ const (
 var ErrCorrupt = errors.New("a corrupt replica is waiting for repair")
 
 var (
-	errDeleted    = errors.New("the chunk was deleted")
-	errChanged    = errors.New("the volume or its replicas changed during the comparison")
-	errUnclean    = errors.New("the volume's last client did not close it, and its replicas are not reconciled yet")
-	errOldServers = errors.New("the chunk servers are not upgraded yet")
+	errDeleted = errors.New("the chunk was deleted")
+	errChanged = errors.New("the volume or its replicas changed during the comparison")
+	errUnclean = errors.New("the volume's last client did not close it, and its replicas are not reconciled yet")
 )
 
 func ignoreDeleted(err error) error {
@@ -151,16 +150,6 @@ func (x *comparison) ask(ctx context.Context, server uint32, sum *scrubpb.Examin
 	s, err := x.session(server)
 	if err != nil {
 		return err
-	}
-	if !s.ComparesContent() {
-		if m.Mode == scrubpb.Examine_VERIFY {
-			return nil // its blocks are verified when they cross the network
-		}
-		upgraded := slices.DeleteFunc(x.sessions.Up(), func(s *sessions.Session) bool { return !s.ComparesContent() })
-		if len(upgraded) == 0 {
-			return errOldServers
-		}
-		m.Peer, m.PeerAddress, s = s.ID, s.Address, upgraded[int(x.key.Index)%len(upgraded)]
 	}
 	r, err := s.Do(ctx, &metapb.Command{Command: &metapb.Command_Examine{Examine: m}}, stall)
 	proto.Merge(sum, r.GetExamined())

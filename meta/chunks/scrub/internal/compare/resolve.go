@@ -92,9 +92,6 @@ func (x *comparison) send(ctx context.Context, server uint32, m *scrubpb.Rewrite
 	if err != nil {
 		return err
 	}
-	if !s.ComparesContent() {
-		return errOldServers
-	}
 	_, err = s.Do(ctx, &metapb.Command{Command: &metapb.Command_Rewrite{Rewrite: m}}, stall)
 	return err
 }
