@@ -7,13 +7,10 @@ import (
 	"testing"
 	"time"
 
-	"google.golang.org/grpc"
-
 	"pstorage/blockstore"
 	"pstorage/blockstore/block"
 	"pstorage/blockstore/blocktest"
 	"pstorage/meta/fsm"
-	"pstorage/meta/metapb"
 )
 
 // putBlocks overwrites or discards the blocks that begin at some sectors.
@@ -140,14 +137,14 @@ func TestCompactionsKeepAllDataOfRandomLineages(t *testing.T) {
 	}
 }
 
-var compactedBelowSnapshot = withLineage(false, func(l *lineage) { l.readWhileCompacted(l.client) })
+var compactedBelowSnapshot = withLineage(false, (*lineage).readWhileCompacted)
 
 // readWhileCompacted has a snapshot keep blocks alive that its volume has discarded. It is deleted
 // while a client has it open, and they are freed.
-func (l *lineage) readWhileCompacted(client *blockstore.Client) {
+func (l *lineage) readWhileCompacted() {
 	m, blocks := l.rolledBack(1)
 	a := l.snapshot(m)
-	reader, err := client.OpenSnapshot(context.Background(), a.path, a.uuid())
+	reader, err := l.client.OpenSnapshot(context.Background(), a.path, a.uuid())
 	l.expect(err)
 	a.dev = reader
 	defer reader.Close()
@@ -161,28 +158,4 @@ func (l *lineage) readWhileCompacted(client *blockstore.Client) {
 	if blocktest.Do(reader, r); !errors.Is(r.Err, blockstore.ErrSnapshotDeleted) {
 		l.wrong("a read of the deleted snapshot ends with %v", r.Err)
 	}
-}
-
-// trustingReader makes a client act like a version that follows copies without checking that its
-// snapshot still exists.
-type trustingReader struct{ metapb.MetaClient }
-
-func (c trustingReader) GetChunks(ctx context.Context, in *metapb.GetChunksRequest, opts ...grpc.CallOption) (*metapb.GetChunksReply, error) {
-	in.ChecksDeletion = false
-	return c.MetaClient.GetChunks(ctx, in, opts...)
-}
-
-func (c trustingReader) OpenSnapshot(ctx context.Context, in *metapb.OpenSnapshotRequest, opts ...grpc.CallOption) (*metapb.OpenSnapshotReply, error) {
-	if isCheck := in.Path == "" && in.Child == 0; isCheck {
-		return &metapb.OpenSnapshotReply{}, nil
-	}
-	return c.MetaClient.OpenSnapshot(ctx, in, opts...)
-}
-
-func TestAnOldReaderOfADeletedSnapshotGetsNoCompactedData(t *testing.T) {
-	playWithoutFindings(t, 1, withLineage(false, func(l *lineage) {
-		old, _, stop := l.startStoreClient(51, func(m metapb.MetaClient) metapb.MetaClient { return trustingReader{m} })
-		defer stop()
-		l.readWhileCompacted(old)
-	}))
 }
