@@ -47,9 +47,11 @@ func (h *host) awaitLog(p *cluster.Process, text string) {
 	})
 }
 
+// contains ignores where the lines of got are wrapped.
 func contains(got string, texts ...string) error {
+	unwrapped := strings.Join(strings.Fields(got), " ")
 	for _, text := range texts {
-		if !strings.Contains(got, text) {
+		if !strings.Contains(unwrapped, text) {
 			return fmt.Errorf("no %q in: %s", text, got)
 		}
 	}
@@ -93,7 +95,7 @@ func TestAClusterThatIsTooOldIsUpgradedOnlyAsAWhole(t *testing.T) {
 	c.Binary = old
 	h.must(c.StartCS(ctx, 2))
 	c.Binary = today
-	h.awaitOutput("stat", "older than version 0.6: ", "csd", "targetd")
+	h.awaitOutput("stat", "older than version 0.6: csd, targetd.")
 	if client, err := nbd.Connect(frontEnd.NBD("v")); err == nil {
 		client.Close()
 		t.Error("the old front end serves the volume")
