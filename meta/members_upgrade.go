@@ -1,10 +1,12 @@
 package meta
 
 import (
+	"bytes"
 	"cmp"
 	"context"
 
 	"pstorage/internal/release"
+	"pstorage/meta/client"
 	"pstorage/meta/fsm"
 	"pstorage/meta/fsm/fsmpb"
 )
@@ -16,6 +18,35 @@ func (s *Server) level() uint64 { return cmp.Or(s.config.Level, fsm.Level) }
 func (s *Server) prepare(m *fsm.Machine) {
 	m.LeaveOut(s.config.LeftOut)
 	m.Know(s.level())
+}
+
+// yieldToOldMembers ends this server if it was elected in a cluster that an older release still
+// runs. To raise the level would end the old members, and leave no way back.
+func (t *term) yieldToOldMembers(ctx context.Context) error {
+	var level uint64
+	err := t.View(func(v *fsm.View) error {
+		level = v.Level()
+		return nil
+	})
+	if err != nil || level >= release.OldestLevel {
+		return err
+	}
+	for _, address := range t.others() {
+		if t.isOldMember(ctx, address) {
+			err := release.ClusterTooOld(address)
+			t.breakDown(err)
+			return err
+		}
+	}
+	return nil
+}
+
+func (s *Server) isOldMember(ctx context.Context, address string) bool {
+	ctx, cancel := context.WithTimeout(ctx, presentTimeout)
+	defer cancel()
+	reply, err := client.Ask(ctx, address, s.reach()...)
+	isMember := err == nil && bytes.Equal(reply.ClusterId, s.identity.ClusterID[:])
+	return isMember && reply.KnownLevel < release.OldestLevel
 }
 
 // leaveOldLevels raises the level of a cluster that an older release has left, so that the leader

@@ -118,7 +118,7 @@ func (s *Server) leaderAddress() (address string) {
 // members tells who the metadata servers are and which of them leads, as far as this one knows.
 func (s *Server) members() (*metapb.MembersReply, error) {
 	out := &metapb.MembersReply{Id: s.identity.Node, NowUnixMs: time.Now().UnixMilli(), Leader: s.leaderAddress(),
-		ClusterId: s.identity.ClusterID[:], Authorities: s.protection.now.Load().Generation}
+		ClusterId: s.identity.ClusterID[:], Authorities: s.protection.now.Load().Generation, KnownLevel: s.level()}
 	if err := s.prover.Answer(out); err != nil {
 		return nil, leader.Status(err)
 	}

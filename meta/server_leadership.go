@@ -128,6 +128,9 @@ func (s *Server) introduce(ctx context.Context, t *term) error {
 		_, err = t.Propose(ctx, &fsmpb.Command{Command: &fsmpb.Command_Init{Init: &fsmpb.Init{Cluster: i.Cluster, ClusterId: i.ClusterID[:],
 			PasswordSalt: i.PasswordSalt, PasswordHash: i.PasswordHash, PasswordRounds: i.PasswordRounds, Level: s.level()}}})
 	}
+	if err == nil {
+		err = t.yieldToOldMembers(ctx)
+	}
 	if err == nil && !known && !removed {
 		_, err = t.Propose(ctx, &fsmpb.Command{Command: &fsmpb.Command_SetMember{SetMember: me}})
 	}

@@ -22,6 +22,12 @@ const (
 // ErrTooOld refuses a program of a release before Oldest.
 var ErrTooOld = reason.New(codes.FailedPrecondition, "TOO_OLD", "older than version "+Oldest)
 
+// ClusterTooOld tells a new program what to do about an old metadata server at an address.
+func ClusterTooOld(address string) error {
+	return fmt.Errorf("the cluster at %s has a metadata server that is %w; "+
+		"stop all daemons and mounts of the cluster, install this version on all hosts, and start them", address, ErrTooOld)
+}
+
 // IsTooOld reports whether a version, as a program states it, names a release before Oldest. A
 // packager can choose any text, which then says nothing.
 func IsTooOld(version string) bool {

@@ -2,7 +2,6 @@ package client
 
 import (
 	"context"
-	"fmt"
 
 	"google.golang.org/grpc"
 
@@ -30,8 +29,7 @@ func (c *Client) checkLevel(ctx context.Context, conn *grpc.ClientConn) error {
 	case reply.GetLevel() >= release.OldestLevel:
 		c.levelChecked.Store(true)
 	case leader != "" && reply.GetLeader() == leader:
-		return reason.Status(fmt.Errorf("the cluster at %s has a metadata server that is %w; "+
-			"stop all daemons and mounts of the cluster, install this version on all hosts, and start them", leader, release.ErrTooOld)).Err()
+		return reason.Status(release.ClusterTooOld(leader)).Err()
 	}
 	return nil // without a leader, the call fails by itself
 }

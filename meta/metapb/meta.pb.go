@@ -9045,6 +9045,7 @@ type MembersReply struct {
 	Last              *Position `protobuf:"bytes,51,opt,name=last,proto3" json:"last,omitempty"`                                                     // the end of its log
 	Seen              []string  `protobuf:"bytes,52,rep,name=seen,proto3" json:"seen,omitempty"`                                                     // positions that it, and others as far as it has heard since its start, have seen committed (position.Claim)
 	Level             uint64    `protobuf:"varint,300,opt,name=level,proto3" json:"level,omitempty"`                                                 // of the cluster's metadata; 0: below 12
+	KnownLevel        uint64    `protobuf:"varint,900,opt,name=known_level,json=knownLevel,proto3" json:"known_level,omitempty"`                     // the highest level that its version knows; 0: below 16
 	NowUnixMs         int64     `protobuf:"varint,650,opt,name=now_unix_ms,json=nowUnixMs,proto3" json:"now_unix_ms,omitempty"`                      // its clock
 	Nonvoter          bool      `protobuf:"varint,651,opt,name=nonvoter,proto3" json:"nonvoter,omitempty"`                                           // its log has never counted toward a commit
 	NonvoterAddresses []string  `protobuf:"bytes,652,rep,name=nonvoter_addresses,json=nonvoterAddresses,proto3" json:"nonvoter_addresses,omitempty"` // those of client_addresses that do not count toward the quorum
@@ -9143,6 +9144,13 @@ func (x *MembersReply) GetSeen() []string {
 func (x *MembersReply) GetLevel() uint64 {
 	if x != nil {
 		return x.Level
+	}
+	return 0
+}
+
+func (x *MembersReply) GetKnownLevel() uint64 {
+	if x != nil {
+		return x.KnownLevel
 	}
 	return 0
 }
@@ -15805,7 +15813,7 @@ const file_meta_metapb_meta_proto_rawDesc = "" +
 	"\acommits\x18\x04 \x01(\x01R\acommits\x12\x10\n" +
 	"\x03cpu\x18\x05 \x01(\x01R\x03cpu\"3\n" +
 	"\x0eMembersRequest\x12!\n" +
-	"\vunreachable\x18\xf0\x06 \x01(\tR\vunreachable\"\xa9\x03\n" +
+	"\vunreachable\x18\xf0\x06 \x01(\tR\vunreachable\"\xcb\x03\n" +
 	"\fMembersReply\x12)\n" +
 	"\x10client_addresses\x18\x01 \x03(\tR\x0fclientAddresses\x12\x16\n" +
 	"\x06leader\x18\x02 \x01(\tR\x06leader\x12\x12\n" +
@@ -15816,7 +15824,9 @@ const file_meta_metapb_meta_proto_rawDesc = "" +
 	"\x02id\x182 \x01(\x04R\x02id\x12.\n" +
 	"\x04last\x183 \x01(\v2\x1a.pstorage.meta.v1.PositionR\x04last\x12\x12\n" +
 	"\x04seen\x184 \x03(\tR\x04seen\x12\x15\n" +
-	"\x05level\x18\xac\x02 \x01(\x04R\x05level\x12\x1f\n" +
+	"\x05level\x18\xac\x02 \x01(\x04R\x05level\x12 \n" +
+	"\vknown_level\x18\x84\a \x01(\x04R\n" +
+	"knownLevel\x12\x1f\n" +
 	"\vnow_unix_ms\x18\x8a\x05 \x01(\x03R\tnowUnixMs\x12\x1b\n" +
 	"\bnonvoter\x18\x8b\x05 \x01(\bR\bnonvoter\x12.\n" +
 	"\x12nonvoter_addresses\x18\x8c\x05 \x03(\tR\x11nonvoterAddresses\x12\x12\n" +
