@@ -7,6 +7,7 @@ import (
 	"strings"
 
 	"pstorage/admin/views"
+	"pstorage/internal/catalog"
 	"pstorage/internal/english"
 	"pstorage/internal/release"
 	"pstorage/meta/metapb"
@@ -80,6 +81,20 @@ func (s State) Missed(version string) (all []Daemon) {
 	for _, m := range s.Status.GetMds() {
 		if m.State == metapb.Mds_UNAVAIL && m.Version != version {
 			all = append(all, Daemon{Kind: MetadataServer, ID: m.Id, Host: s.hostOf(m), Version: m.Version, Down: true})
+		}
+	}
+	return all
+}
+
+// Refused returns one entry for each host with programs that the cluster refuses as too old. They
+// cannot register, so the other lists lack them.
+func (s State) Refused() (all []Daemon) {
+	for _, c := range s.Status.GetConditions() {
+		if c.Code != catalog.VersionTooOld.String() {
+			continue
+		}
+		for _, host := range c.Objects {
+			all = append(all, Daemon{Kind: "refused", Host: host, Version: "before " + release.Oldest})
 		}
 	}
 	return all

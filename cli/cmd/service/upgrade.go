@@ -122,7 +122,7 @@ func awaitVerdict(ctx context.Context, env *cmdutil.Env, c upgrade.Cluster, allo
 // verdictOn judges for all daemons that are still to be upgraded, so that the administrator learns
 // of a pause before the first one is stopped.
 func verdictOn(ctx context.Context, c upgrade.Cluster, s upgrade.State, allowPause bool) (v upgradeVerdict, err error) {
-	v = upgradeVerdict{Version: cmdutil.Version, Order: append(s.Missed(cmdutil.Version), s.Order(cmdutil.Version)...)}
+	v = upgradeVerdict{Version: cmdutil.Version, Order: slices.Concat(s.Refused(), s.Missed(cmdutil.Version), s.Order(cmdutil.Version))}
 	if v.Upgraded = len(v.Order) == 0; v.Upgraded {
 		v.Order = s.All()
 	}

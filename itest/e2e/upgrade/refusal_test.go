@@ -14,6 +14,8 @@ import (
 	"pstorage/itest/harness/nbd"
 )
 
+const instruction = "stop all daemons and mounts of the cluster"
+
 // newHost starts a cluster with a volume "v", and returns the checksum of that.
 func newHost(t *testing.T, program string, o cluster.Options) (_ *host, sum string) {
 	c, err := cluster.New(eventually.Context(t), program, t.TempDir(), o)
@@ -27,7 +29,9 @@ func newHost(t *testing.T, program string, o cluster.Options) (_ *host, sum stri
 	h.admin("create", "v", "-s", "4M", "--chunk-size", "1M")
 	v := h.open("v", make(image, 4*mib))
 	v.write(0, 3*mib, 1)
-	return h, v.close().sum()
+	sum = v.close().sum()
+	h.awaitOutput("upgrade-check", "One daemon can be stopped now") // all metadata servers vote
+	return h, sum
 }
 
 // awaitOutput waits until a command prints all texts, whether it succeeds or not.
@@ -58,8 +62,43 @@ func contains(got string, texts ...string) error {
 	return nil
 }
 
+// startRefusedMDS starts a metadata server, and waits until it has ended with the instruction.
+func (h *host) startRefusedMDS(i int) {
+	h.t.Helper()
+	c := h.daemons
+	if err := c.StartMDS(eventually.Context(h.t), i); err != nil { // it may end before it is ready
+		h.must(contains(err.Error(), instruction))
+		return
+	}
+	h.awaitLog(c.MDS[i], instruction)
+	if _, err := c.MDS[i].Wait(); err == nil {
+		h.t.Error("today's metadata server has ended without an error")
+	}
+}
+
+func TestAServerThatIsElectedBesideAnOldOneLeavesAWayBack(t *testing.T) {
+	ctx, old := eventually.Context(t), tooOld.program(t)
+	h, sum := newHost(t, old, cluster.Options{MDS: 3})
+	c := h.daemons
+	leader, err := c.LeadingMDS(ctx)
+	h.must(err)
+	behind, third := (leader+1)%3, (leader+2)%3
+
+	// The old server misses a change, so only the upgraded one can win the election.
+	c.MDS[behind].Kill()
+	h.admin("snapshot", "create", "v@missed")
+	c.MDS[third].Kill()
+	c.MDS[leader].Kill()
+	h.must(c.StartMDS(ctx, behind))
+	c.Binary = today
+	h.startRefusedMDS(leader)
+
+	c.Binary = old
+	h.must(c.StartMDS(ctx, leader))
+	h.verify("v@missed", 4*mib, sum)
+}
+
 func TestAClusterThatIsTooOldIsUpgradedOnlyAsAWhole(t *testing.T) {
-	const instruction = "stop all daemons and mounts of the cluster"
 	ctx, old := eventually.Context(t), tooOld.program(t)
 	h, sum := newHost(t, old, cluster.Options{MDS: 3})
 	c := h.daemons
@@ -72,13 +111,7 @@ func TestAClusterThatIsTooOldIsUpgradedOnlyAsAWhole(t *testing.T) {
 	h.must(err)
 	c.Binary = today
 	h.awaitOutput("upgrade-check", instruction, "exit status 5")
-	if err := c.StartMDS(ctx, follower); err != nil { // it may end before it is ready
-		h.must(contains(err.Error(), instruction))
-	} else if _, err := c.MDS[follower].Wait(); err == nil {
-		t.Error("today's metadata server has ended without an error")
-	} else {
-		h.awaitLog(c.MDS[follower], instruction)
-	}
+	h.startRefusedMDS(follower)
 	h.verify("v", 4*mib, sum)
 
 	// One metadata server stays down, and two daemons are not upgraded.
@@ -96,6 +129,7 @@ func TestAClusterThatIsTooOldIsUpgradedOnlyAsAWhole(t *testing.T) {
 	h.must(c.StartCS(ctx, 2))
 	c.Binary = today
 	h.awaitOutput("stat", "older than version 0.6: csd, targetd.")
+	h.awaitOutput("upgrade-check", "Upgrade these daemons", " refused - ", "before 0.6")
 	if client, err := nbd.Connect(frontEnd.NBD("v")); err == nil {
 		client.Close()
 		t.Error("the old front end serves the volume")
