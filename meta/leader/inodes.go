@@ -270,8 +270,7 @@ func (l *Leader) Rename(ctx context.Context, in *metapb.RenameRequest) (*metapb.
 		if unexpected := f != nil && in.Replaces != nil && *in.Replaces != old.ID; unexpected { // the caller may have it open
 			return nil, status.Errorf(codes.Aborted, "%s was replaced concurrently", old.Path)
 		}
-		keeps := in.KeepSnapshots
-		if err := l.View(func(v *fsm.View) error { return v.CheckReplaceable(old.ID) }); err != nil && !keeps {
+		if err := l.View(func(v *fsm.View) error { return v.CheckReplaceable(old.ID) }); err != nil && !in.KeepSnapshots {
 			return nil, posixStatus(err)
 		}
 		replaced, end, err := l.unnaming(ctx, old, in.Client)
@@ -281,7 +280,7 @@ func (l *Leader) Rename(ctx context.Context, in *metapb.RenameRequest) (*metapb.
 		if err != nil {
 			return nil, posixStatus(err)
 		}
-		c.Replaced, replaced.KeepSnapshots = replaced, keeps
+		c.Replaced, replaced.KeepSnapshots = replaced, in.KeepSnapshots
 		defer func() { end(false) }()
 	}
 	_, err = l.proposeAsCaller(ctx, &fsmpb.Command{Command: &fsmpb.Command_Rename{Rename: c}})

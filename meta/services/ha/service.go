@@ -117,7 +117,6 @@ type Service struct {
 	storage      storage
 	stranded     map[string]stranded            // by resource
 	missingPaths map[string]map[string][]string // as Initiators.MissingPaths
-
 }
 
 // New returns the service of a leader, and starts it. moved is called when targets have gone to

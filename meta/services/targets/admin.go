@@ -81,7 +81,9 @@ func (s *Service) SetTarget(ctx context.Context, in *targetpb.SetTargetRequest) 
 // mayChange refuses settings that the target cannot take in its present state.
 func (s *Service) mayChange(now *current, next *fsmpb.Target) error {
 	samePortals := slices.EqualFunc(now.Portals, next.Portals, func(p, q *fsmpb.Portal) bool { return proto.Equal(p, q) })
-	if (samePortals || keepsPaths(now.Target, next)) && now.Account == next.Account && now.Mutual == next.Mutual {
+	pathsStay := samePortals || keepsPaths(now.Target, next)
+	sameAccounts := now.Account == next.Account && now.Mutual == next.Mutual
+	if pathsStay && sameAccounts {
 		return nil
 	}
 	if err := s.stopped(now); err != nil || samePortals {
